@@ -10,6 +10,7 @@ mod access_tokens;
 mod audit_rotation;
 mod caller_limits;
 mod cpu;
+mod examples;
 mod expiry;
 mod forwarding;
 mod grants;

@@ -1,0 +1,227 @@
+//! One short example of each feature of the Rust client. The manual links this file.
+//!
+//! Each starts a node in this process. A program gets its client from `Client::connect(nodes, Options::from_env())`.
+
+use std::time::Duration;
+
+use fencepost::grant::Ttl;
+use fencepost::guard::EqualTokens;
+use fencepost::{
+    AdmitOutcome, Change, Client, EventKind, HoldError, Options, ResumeError, TicketRefusedReason,
+    WatchOptions,
+};
+use fencepost_guards::{Rules, Verdict, sql::GuardTable};
+use sqlx::{Connection as _, Sqlite, SqliteConnection};
+
+use crate::nodes::Nodes;
+
+type Outcome = Result<(), Box<dyn std::error::Error>>;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn start() -> (Nodes, Client) {
+    let nodes = Nodes::start(1).await;
+    let client = nodes.client(0);
+    (nodes, client)
+}
+
+#[tokio::test]
+async fn hold_and_inspect() -> Outcome {
+    let (_nodes, client) = start().await;
+    let reports = "reports".parse()?;
+
+    let ttl = Ttl::try_from(MINUTE)?;
+    let lock = client.hold(&reports).ttl(ttl).wait(MINUTE).await?;
+    assert!(client.inspect(&reports).await?.grant.is_some());
+    lock.release().await?;
+    assert!(client.inspect(&reports).await?.grant.is_none());
+    Ok(())
+}
+
+#[tokio::test]
+async fn leader_and_follower() -> Outcome {
+    let (_nodes, client) = start().await;
+    let scheduler = "scheduler".parse()?;
+    let mut leaders = client.holders(&scheduler);
+
+    // This is one term. `examples/leader_election.rs` also stays a candidate after a loss.
+    let name = "worker-1".parse()?;
+    let term = client.hold(&scheduler).named(&name).until_held().await?;
+    let leader = leaders.next().await?.ok_or("no leader")?;
+    assert!(leader.holder.as_str().starts_with("worker-1"));
+
+    let work = async { println!("send {} with each write", term.token()) };
+    term.while_held(work).await?;
+    term.release().await?;
+    assert!(leaders.next().await?.is_none());
+    Ok(())
+}
+
+#[tokio::test]
+async fn watch_a_prefix() -> Outcome {
+    let (_nodes, client) = start().await;
+    let mut watch = client.watch(WatchOptions::prefix("jobs/"));
+    watch.next().await.ok_or("the watch has ended")??; // The first batch says where the watch starts.
+
+    let lock = client.hold(&"jobs/report".parse()?).await?;
+    loop {
+        let batch = watch.next().await.ok_or("the watch has ended")??;
+        if let Some(event) = batch.events.first() {
+            assert_eq!(&event.resource, lock.resource());
+            assert!(matches!(event.change, Change::Granted { .. }));
+            return Ok(());
+        }
+    }
+}
+
+#[tokio::test]
+async fn semaphore() -> Outcome {
+    let (_nodes, client) = start().await;
+    let exports = "exports".parse()?;
+
+    let first = client.hold_slot(&exports, 2).wait(MINUTE).await?;
+    let second = client.hold_slot(&exports, 2).wait(MINUTE).await?;
+    assert_eq!(first.resource().as_str(), "exports/slots/0");
+    assert_eq!(second.resource().as_str(), "exports/slots/1");
+    assert!(client.hold_slot(&exports, 2).await.is_err());
+    Ok(())
+}
+
+#[tokio::test]
+async fn several_resources() -> Outcome {
+    let (_nodes, client) = start().await;
+    let accounts = ["accounts/7".parse()?, "accounts/3".parse()?];
+
+    let held = client.hold_all(&accounts).wait(MINUTE).await?;
+    // Each has its own token. `examples/transfer.rs` presents them all in one transaction.
+    let names = held.locks().iter().map(|lock| lock.resource().as_str());
+    assert_eq!(names.collect::<Vec<_>>(), ["accounts/3", "accounts/7"]);
+    held.release().await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn ticket() -> Outcome {
+    let (_nodes, client) = start().await;
+    let mut lock = client.hold(&"datasets/7".parse()?).await?;
+    let ticket = lock.detach(Ttl::from_ms(600_000)?).await?;
+
+    let resumed = client.resume(&ticket).await?; // in a worker
+    assert!(resumed.sequencer().token > lock.sequencer().token);
+
+    // A task queue may deliver the ticket twice.
+    let Err(ResumeError::Refused(refusal)) = client.resume(&ticket).await else {
+        panic!("the ticket was not refused");
+    };
+    assert_eq!(refusal.reason, TicketRefusedReason::Used);
+    Ok(())
+}
+
+#[tokio::test]
+async fn release_a_ticket() -> Outcome {
+    let (_nodes, client) = start().await;
+    let mut lock = client.hold(&"datasets/7".parse()?).await?;
+    let ticket = lock.detach(Ttl::from_ms(600_000)?).await?;
+
+    client.release_ticket(&ticket).await?; // The task could not be queued.
+    assert!(client.inspect(lock.resource()).await?.grant.is_none());
+    Ok(())
+}
+
+#[tokio::test]
+async fn minimum_hold() -> Outcome {
+    let (_nodes, client) = start().await;
+    let (job, minimum) = ("jobs/report".parse()?, Ttl::try_from(5 * MINUTE)?);
+
+    let lock = client.hold(&job).at_least(minimum).await?;
+    lock.release().await?;
+
+    // A second scheduler starts after the job has ended.
+    let late = client.hold(&job).at_least(minimum).await;
+    assert!(matches!(late, Err(HoldError::HeldByOther { .. })));
+    Ok(())
+}
+
+/// Rust needs no option for this, because a timeout can drop the work.
+#[tokio::test]
+async fn maximum_hold() -> Outcome {
+    let (_nodes, client) = start().await;
+    let lock = client.hold(&"jobs/import".parse()?).await?;
+
+    let stuck = lock.while_held(std::future::pending::<()>());
+    let result = tokio::time::timeout(Duration::from_millis(10), stuck).await;
+    lock.release().await?;
+    assert!(result.is_err());
+    Ok(())
+}
+
+#[tokio::test]
+async fn timeout() -> Outcome {
+    let (mut nodes, client) = start().await;
+    nodes.stop(0).await;
+
+    let hold = client.hold(&"reports".parse()?);
+    let result = hold.timeout(Duration::from_millis(100)).await;
+    assert!(matches!(result, Err(HoldError::Failed(_))));
+    Ok(())
+}
+
+#[tokio::test]
+async fn guard_register() -> Outcome {
+    let (_nodes, client) = start().await;
+    let (printer, equal) = ("printer".parse()?, EqualTokens::MayWriteAgain);
+    let lock = client.hold(&printer).await?;
+    let old = lock.sequencer().clone();
+    lock.release().await?;
+
+    let lock = client.hold(&printer).await?;
+    let outcome = client.admit(lock.sequencer(), equal).await?;
+    assert_eq!(outcome, AdmitOutcome::Admitted); // Use the printer only then.
+    let outcome = client.admit(&old, equal).await?;
+    assert!(matches!(outcome, AdmitOutcome::Stale { .. }));
+    Ok(())
+}
+
+#[tokio::test]
+async fn events() -> Outcome {
+    let nodes = Nodes::start(1).await;
+    let (sender, mut kinds) = tokio::sync::mpsc::unbounded_channel();
+    let options = Options::default().listener(move |event| _ = sender.send(event.kind));
+    let client = Client::connect([nodes.node(0).addresses().client.to_string()], options)?;
+
+    let _lock = client.hold(&"reports".parse()?).await?;
+    assert_eq!(kinds.recv().await, Some(EventKind::Acquired));
+    Ok(())
+}
+
+#[tokio::test]
+async fn fenced_transaction() -> Outcome {
+    let (_nodes, client) = start().await;
+    let mut database = SqliteConnection::connect("sqlite::memory:").await?;
+    let schema = "CREATE TABLE accounts AS SELECT 1 AS id, 0 AS balance";
+    sqlx::raw_sql(schema).execute(&mut database).await?;
+    let rules = Rules::issued_by("fencepost".parse()?); // the issuer of your cluster
+    let marks = GuardTable::<Sqlite>::create(&mut database, "fencing_marks", rules).await?;
+
+    let account = "accounts/1".parse()?;
+    let lock = client.hold(&account).await?;
+    let old = lock.sequencer().clone();
+    lock.release().await?;
+    let lock = client.hold(&account).await?;
+
+    for sequencer in [lock.sequencer(), &old] {
+        let mut transaction = database.begin().await?;
+        // Raise the mark before the first read or write. A refusal is not an `Err`.
+        if marks.fenced(&mut transaction, sequencer).await? == Verdict::Admitted {
+            let deposit = "UPDATE accounts SET balance = balance + 10 WHERE id = 1";
+            sqlx::raw_sql(deposit).execute(&mut *transaction).await?;
+            transaction.commit().await?;
+        } else {
+            transaction.rollback().await?;
+        }
+    }
+    let query = sqlx::query_scalar("SELECT balance FROM accounts");
+    let balance: i64 = query.fetch_one(&mut database).await?;
+    assert_eq!(balance, 10);
+    Ok(())
+}
