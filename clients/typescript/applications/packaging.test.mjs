@@ -79,7 +79,9 @@ test("pnpm installs from a git URL", async (t) => {
   writeFileSync(join(cwd, "package.json"), "{}");
   const { name } = JSON.parse(readFileSync(join(process.env.PACKAGE_SOURCE, "package.json"), "utf8"));
   const source = `git+file://${repository}#${await git("rev-parse", "HEAD")}&path:clients/typescript`;
-  await run(tool("pnpm"), ["add", `--allow-build=${name}@${source}`, `fencepost@${source}`], { cwd });
+  // pnpm fails if a dependency has an install script that is neither allowed nor denied.
+  const allowed = [`--allow-build=${name}@${source}`, "--allow-build=protobufjs"];
+  await run(tool("pnpm"), ["add", ...allowed, `fencepost@${source}`], { cwd });
   cpSync(PROGRAM, join(cwd, "main.mjs"));
   assert.equal(await run(process.execPath, ["main.mjs"], { cwd, env: await startNode(t) }), "bigint,bigint true false");
 });
