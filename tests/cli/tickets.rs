@@ -45,6 +45,7 @@ async fn a_ticket_moves_a_lock_to_one_other_script() {
         ),
         ("fencepost resume \"${T%?}\"", 2, "not a JSON object"),
         ("fencepost release --ticket \"${T%??}x\\\"}\"", 2, "its issuer is"),
+        (r#"echo "$T" | sed 's/"holder":"/&x/' | fencepost release --ticket -"#, 3, "do not match"),
         ("fencepost hold --resume \"$T\" --holder me -- true", 125, "--holder"),
         (
             "fencepost hold --resume \"$T\" -- sh -c 'fencepost detach $R $FENCEPOST_TOKEN --keep 1m'",

@@ -56,7 +56,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     {
         note.remove();
     }
-    report(&caller, grant, &holder, outcome).await
+    report(&caller, grant, Some(&holder), outcome).await
 }
 
 /// A trap that releases the grant at the end of a script must not give up the ticket that the script has passed on.
@@ -75,19 +75,14 @@ async fn release_ticket(ticket: &Ticket, caller: &Caller) -> exit::CommandResult
     let (resource, token) = (&ticket.sequencer.resource, ticket.sequencer.token);
     let text = ticket.to_string();
     let outcome = caller.client.release_ticket_with_outcome(&text).await;
-    report(
-        caller,
-        TargetGrant { resource, token },
-        &ticket.holder,
-        outcome,
-    )
-    .await
+    report(caller, TargetGrant { resource, token }, None, outcome).await
 }
 
+/// `holder` is `None` for a ticket, where --holder could not correct it.
 async fn report(
     caller: &Caller,
     grant: TargetGrant<'_>,
-    holder: &Holder,
+    holder: Option<&Holder>,
     outcome: Result<ReleaseOutcome, Error>,
 ) -> exit::CommandResult {
     match outcome.map_err(|error| caller.report_error(&error, &NextStep::repeat(REPEAT_ADVICE)))? {
@@ -98,6 +93,10 @@ async fn report(
         ReleaseOutcome::Ended(ended) => {
             grant.refuse_ended(caller, &ended, "There was nothing to release.")
         }
-        ReleaseOutcome::Unknown => grant.refuse_unknown(caller, Some(holder.as_str())).await,
+        ReleaseOutcome::Unknown => {
+            grant
+                .refuse_unknown(caller, holder.map(Holder::as_str))
+                .await
+        }
     }
 }
