@@ -366,6 +366,9 @@ func main() {
 		case "revoke":
 			memory.Revoke(c.Resource)
 			c.emit("revoked", fields{})
+		case "stop_cluster", "start_cluster":
+			memory.SetAvailable(c.Op == "start_cluster")
+			c.emit("switched", fields{})
 		case "observe":
 			go c.inspect(observer)
 		case "cycle":

@@ -200,6 +200,10 @@ public final class Driver {
             memory.revoke(text("resource"));
             finish("revoked");
           }
+          case "stop_cluster", "start_cluster" -> {
+            memory.setAvailable(text("op").equals("start_cluster"));
+            finish("switched");
+          }
           case "close" -> {
             client.close();
             finish("closed");

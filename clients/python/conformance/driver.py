@@ -310,6 +310,14 @@ class Driver:
         self.memory.revoke(resource)
         emit("revoked", id=id)
 
+    async def stop_cluster(self, id):
+        self.memory.set_available(False)
+        emit("switched", id=id)
+
+    async def start_cluster(self, id):
+        self.memory.set_available(True)
+        emit("switched", id=id)
+
     async def follow(self, id, resource):
         def report(current):
             token, holder = current and str(current.token), current and current.holder

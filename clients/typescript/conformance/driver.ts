@@ -214,6 +214,10 @@ async function run(command: Command): Promise<void> {
     case "revoke":
       memory!.revoke(command.resource);
       return emit("revoked", id);
+    case "stop_cluster":
+    case "start_cluster":
+      memory!.setAvailable(command.op === "start_cluster");
+      return emit("switched", id);
     case "check":
       return emit("checked", id, { ok: block?.check() ?? false });
     case "release":

@@ -12,7 +12,8 @@ use super::{
     fixture::{Backend, Fixture},
     following,
     language::{Language, start_warm},
-    scheduled, several, slots, tickets,
+    scheduled, several, slots, tickets, timeouts,
+    trials::meets_deadline,
 };
 
 /// The tokens of a real cluster start at the clock, in microseconds. This is the year 2023.
@@ -34,6 +35,30 @@ pub(super) async fn in_memory(language: Language) {
     tickets::without_a_network(fixture).await;
     following::each_change_is_reported(fixture).await;
     basics::closing_withdraws_and_releases(fixture).await;
+}
+
+pub(super) async fn outage_in_memory(language: Language) {
+    let mut command = language.command(&unused_address());
+    let driver = &start_warm(command.args(["--memory", "--events"])).await;
+    let switch = async |op| {
+        let id = unique(op);
+        driver.send(op, &id);
+        driver.expect(&id, "switched").await;
+    };
+    meets_deadline("the timeout of one hold", async || {
+        let stop = async || switch("stop_cluster").await;
+        let trial = timeouts::all_calls_return(driver, stop).await;
+        switch("start_cluster").await;
+        trial
+    })
+    .await;
+
+    switch("stop_cluster").await;
+    driver.elect_as("candidate", "leaderless");
+    let event = driver.hear("not_acquired", "leaderless").await;
+    assert_eq!(event["reason"], "unavailable", "{event}");
+    switch("start_cluster").await;
+    driver.expect("candidate", "held").await;
 }
 
 async fn a_revocation_is_a_loss_immediately(fixture @ Fixture { driver, .. }: &Fixture<Memory>) {

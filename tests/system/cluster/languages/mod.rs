@@ -94,7 +94,7 @@ macro_rules! package_cases {
         long_cases! { $language }
         cases! {
             $language,
-            basics::basics, memory::in_memory, programs::example, programs::service
+            basics::basics, memory::in_memory, memory::outage_in_memory, programs::example, programs::service
             $(, $file::$case)*
         }
     };
@@ -140,7 +140,7 @@ mod python_async {
     cases! {
         PYTHON_ASYNC,
         basics::basics, loss::lost_locks, network::bad_network, several::several_resources, slots::semaphores,
-        cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host, memory::in_memory,
+        cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host, memory::in_memory, memory::outage_in_memory,
         tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
         outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access
     }

@@ -34,14 +34,14 @@ pub(super) async fn timeout_of_one_hold(language: Language) {
     driver.expect("patient", "held").await;
 
     meets_deadline("a frozen node", async || {
-        let freeze = || cluster.process(1).pause_and_wait();
+        let freeze = async || cluster.process(1).pause_and_wait();
         let trial = all_calls_return(driver, freeze).await;
         cluster.process(1).resume();
         trial
     })
     .await;
     meets_deadline("a stopped node", async || {
-        let trial = all_calls_return(driver, || cluster.kill(1)).await;
+        let trial = all_calls_return(driver, async || cluster.kill(1)).await;
         cluster.start_and_wait().await;
         trial
     })
@@ -72,7 +72,7 @@ async fn new_holds_fail(driver: &Driver, ticket: &str) {
     }
 }
 
-async fn all_calls_return(driver: &Driver, stop_node: impl FnOnce()) -> Trial {
+pub(super) async fn all_calls_return(driver: &Driver, stop_node: impl AsyncFnOnce()) -> Trial {
     let ticket = driver.new_ticket(&unique("ticket")).await;
     let ids = ["hold", "hold", "hold_slot", "hold_all"].map(|op| request(driver, op, LONG));
     for id in &ids {
@@ -82,7 +82,7 @@ async fn all_calls_return(driver: &Driver, stop_node: impl FnOnce()) -> Trial {
         }
     }
     let [detached, released @ ..] = &ids;
-    stop_node();
+    stop_node().await;
     let started = Instant::now();
     let (detach, ..) = tokio::join!(
         driver.try_detach(detached, KEEP),
