@@ -144,11 +144,13 @@ func (a *attempts) route(ctx context.Context, send sendFunc) (result response, e
 	a.node = cmp.Or(a.node, preferred)
 	if result, err = a.send(ctx, send); err == nil {
 		c.cluster.noteOrigin(a.node, result.GetHeader())
-		if err = c.router.members.checkOrigin(a.node, result.GetHeader()); err == nil {
+		if c.router.mayBeReused(a.node) && !c.router.members.isOwnCluster(result.GetHeader()) {
+			err = errOtherCluster
+		} else if err = c.router.members.checkOrigin(a.node, result.GetHeader()); err == nil {
 			err = c.cluster.observe(result.GetHeader())
 		}
-	} else if a.node.isForeign.Load() && !isRetryable(err) {
-		err = errOtherCluster // A refusal has no header, and says nothing about the pinned cluster.
+	} else if !isRetryable(err) && (a.node.isForeign.Load() || c.router.mayBeReused(a.node)) {
+		err = errOtherCluster // A refusal has no header, and says nothing about the known cluster.
 	}
 	if err != nil {
 		_, a.wasCut = err.(streamEnded)

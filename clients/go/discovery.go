@@ -123,6 +123,8 @@ func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration)
 				return surveyError(failures)
 			case !more:
 				return c.decide(members)
+			case !disputed && a.node != nil && c.router.mayBeReused(a.node) && a.GetHeader().GetClusterId() != known:
+				failures = append(failures, status.Errorf(codes.Unavailable, "%v is no longer a member", a.node))
 			case a.err != nil:
 				failures = append(failures, a.err)
 			case a.Header.ClusterId == known && !disputed:

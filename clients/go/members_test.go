@@ -92,6 +92,56 @@ func TestOutdatedEndpointIsTriedAfterSeveralRounds(t *testing.T) {
 	})
 }
 
+func TestAnotherClusterAtAnOutdatedEndpointIsOnlyAvoided(t *testing.T) {
+	for name, asOther := range map[string]func(*exchange){
+		"other issuer": func(e *exchange) { e.header.ClusterId, e.header.Issuer = "other", "other" },
+		"same issuer":  func(e *exchange) { e.header.ClusterId = "other" },
+		"refusal":      func(e *exchange) { e.fail(codes.Unauthenticated, nil) },
+	} {
+		for _, isVerified := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, ", verified: ", isVerified), func(t *testing.T) {
+				firstNodeOnly.simulate(t, func(e *exchange) {
+					if e.members("node", 2, 3); e.is("Status", 1) {
+						e.members("node", 1, 2, 3)
+					}
+					e.header.Leader.Address = "node:2"
+					switch {
+					case e.at < 3*time.Second:
+					case e.node == 1:
+						if state, ok := e.response.(*pb.StatusResponse); ok {
+							state.Floor = testToken + 1
+						}
+						asOther(e)
+					case e.at < 20*time.Second:
+						e.fail(codes.Unavailable, nil)
+					}
+				}, func(f *fake) {
+					f.wantError(f.run(workFor(2*time.Second)), nil)
+					time.Sleep(2 * time.Second)
+					if !isVerified {
+						f.wantError(f.cluster.observe(&pb.ResponseHeader{ClusterId: "third"}), errOtherCluster)
+					}
+					f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+					between(f, f.last("Release").node, 2, 3)
+				})
+			})
+		}
+	}
+}
+
+func TestLateAnswerToTheFirstSurveyIsAConflictAlsoAtAnOutdatedEndpoint(t *testing.T) {
+	setup{config: Config{Endpoints: []string{"node:1", "node:2"}}}.simulate(t, func(e *exchange) {
+		if e.members("node", e.node); e.node == 2 {
+			e.delay(500 * ms)
+			e.header.ClusterId = "other"
+		}
+	}, func(f *fake) {
+		equal(f, f.inspectCode(), codes.OK)
+		time.Sleep(time.Second)
+		equal(f, f.inspectCode(), codes.FailedPrecondition)
+	})
+}
+
 func TestAliasOrProxyIsNotOutdated(t *testing.T) {
 	count := recordLog(t)
 	// The proxy answers late as member 2, and as member 3 once that has left.

@@ -124,6 +124,12 @@ func (r *router) isOutdated(n *node) bool {
 	return slices.ContainsFunc(r.endpoints, func(e *endpoint) bool { return e.address == n.endpoint && e.isOutdated.Load() })
 }
 
+// mayBeReused reports whether n is outdated while another node is not. Any cluster may have taken over
+// its address, and that is no conflict.
+func (r *router) mayBeReused(n *node) bool {
+	return r.isOutdated(n) && slices.ContainsFunc(r.nodes(), func(other *node) bool { return !r.isOutdated(other) })
+}
+
 // suspect checks all connections that have been silent since a time. A NAT forgets them together,
 // and a short lease cannot wait for a timeout at each.
 func (r *router) suspect(since time.Duration) {

@@ -160,7 +160,8 @@ export class Calls implements Transport {
         });
         return this.#accept(chosen, response, nodeChanges);
       } catch (caught) {
-        const error = node?.isForeign ? asOtherCluster(node, caught) : caught;
+        const error =
+          node && (node.isForeign || this.#router.mayBeReused(node)) ? asOtherCluster(node, caught) : caught;
         const isOldNode = method.name === Tickets.method.resume.name && !node?.isForeign && isUnimplemented(error);
         const hadNoEffect =
           error instanceof CallFailedError && (isOldNode || !error.canHaveHadEffect) && !signal?.aborted;
@@ -284,10 +285,11 @@ function upgradeError(): CallFailedError {
   return new CallFailedError(message, status.UNIMPLEMENTED);
 }
 
-/** Makes the refusal of a foreign node retryable. It has no header, and says nothing about the required cluster. */
-function asOtherCluster({ label }: Node, error: unknown): unknown {
+/** Makes the refusal of a foreign or outdated node retryable. It has no header, so it may be from any cluster. */
+function asOtherCluster({ label, isForeign }: Node, error: unknown): unknown {
   if (!(error instanceof StatusError)) return error;
   const { canHaveHadEffect } = error;
   if (isRetryable(error)) return error;
-  return new StatusError(`${label} belongs to another cluster`, status.UNAVAILABLE, undefined, canHaveHadEffect);
+  const problem = isForeign ? "belongs to another cluster" : "is no longer a member";
+  return new StatusError(`${label} ${problem}`, status.UNAVAILABLE, undefined, canHaveHadEffect);
 }

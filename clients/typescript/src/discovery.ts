@@ -50,7 +50,7 @@ export class KnownCluster {
     assertMember(node, header);
     this.#noteOrigin(node, header);
     if (header.clusterId !== this.id) {
-      this.#verified = false;
+      if (!this.router.mayBeReused(node)) this.#verified = false;
       throw new StatusError(`${node.label} belongs to cluster ${header.clusterId}`, status.UNAVAILABLE);
     }
     if (header.appliedIndex > this.appliedIndex) this.appliedIndex = header.appliedIndex;
@@ -60,7 +60,7 @@ export class KnownCluster {
     if (token > this.#lastToken) this.#lastToken = token;
   }
 
-  /** Asks all endpoints for their cluster, and returns the first response. */
+  /** Asks all nodes but the outdated ones for their cluster, and returns the first response. */
   async verify(timeoutMs: number): Promise<NodeStatus> {
     this.router.refresh();
     if (this.#conflict?.answers.every(({ node }) => !node.closed)) throw this.#conflict.error;
@@ -129,6 +129,7 @@ export class KnownCluster {
       return answer;
     };
     const ask = async (node: Node) => {
+      if (this.router.mayBeReused(node)) return;
       try {
         const answer = await abortable(read(node), survey.signal);
         answers.push(answer);

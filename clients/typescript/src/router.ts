@@ -59,6 +59,11 @@ export class Router {
     return current.length === 0 || round % OUTDATED_ROUND === 0 ? this.nodes : current;
   }
 
+  /** Whether the node is outdated while another one is not. Any cluster may have taken over its address. */
+  mayBeReused(node: Node): boolean {
+    return this.outdated.includes(node.name) && this.nodes.some(({ name }) => !this.outdated.includes(name));
+  }
+
   choose(tried: Set<Node>, round = 1): Node {
     const nodes = this.nodesOf(round);
     const untried = nodes.filter((node) => !tried.has(node));

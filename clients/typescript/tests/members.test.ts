@@ -131,6 +131,40 @@ test("outdated endpoints are tried only after three rounds over the members", as
   assert.equal(inspect.nodes.indexOf(nodes[0]!), 6);
 });
 
+for (const answer of ["response", "refusal"]) {
+  test(`another cluster at an outdated endpoint is only avoided after its ${answer}`, async (t) => {
+    const { client, node, members, list, known, reread, inspect } = await cluster(t);
+    collectWarnings(t);
+    await known();
+    list.members = members.slice(1);
+    await reread();
+    node.header.clusterId = "b".repeat(32);
+    inspect.nodes.length = 0;
+    inspect.next.push(...Array.from({ length: 6 }, () => failure(status.UNAVAILABLE)));
+    if (answer === "refusal") inspect.next.push(failure(status.UNAUTHENTICATED));
+    await client.inspect("a");
+    assert.deepEqual([inspect.nodes.lastIndexOf(node), inspect.nodes.length], [6, 8]);
+  });
+}
+
+test("another cluster at an outdated endpoint has no part in a later verification", async (t) => {
+  const { client, nodes, node, members, list, known, reread, inspect, nodeStatus } = await cluster(t, {}, (addresses) =>
+    addresses.slice(1, 2),
+  );
+  collectWarnings(t);
+  await known();
+  list.members = members.slice(1, 2);
+  await reread();
+  const { header } = nodes[1]!;
+  const { clusterId } = header;
+  node.header.clusterId = "b".repeat(32);
+  // One response from a third cluster starts the verification.
+  inspect.next.push(() => ((header.clusterId = "c".repeat(32)), {}));
+  nodeStatus.usually = () => ((header.clusterId = clusterId), list);
+  await client.inspect("a");
+  assert.equal(inspect.nodes.at(-1), nodes[1]);
+});
+
 test("a process that starts after a replacement warns", async (t) => {
   const warnings = collectWarnings(t);
   const { nodes, known } = await cluster(t, {}, (addresses) => addresses.slice(2));
