@@ -2,6 +2,7 @@ import pytest
 from fake_cluster import PATIENCE, TOKEN, fail, granted, granted_from_queue, hang
 
 from fencepost import CallFailedError, Client, Inspection, NotAcquiredError, _connection
+from fencepost._call_limit import Budget
 from fencepost.v1 import issuer_pb2 as pb
 
 WAITED_OUT = {"left": {"how": pb.LEFT_HOW_WAITED_OUT}}
@@ -70,6 +71,17 @@ def test_lost_turn_starts_again_with_the_rest_of_the_wait(cluster, client, step)
     assert (again.holder, again.attempt) == (first.holder, 1)
     assert again.request_id != first.request_id
     assert 0 < again.wait_ms < first.wait_ms
+
+
+def test_grant_that_comes_too_late_has_the_code_of_a_timeout(cluster, client, monkeypatch):
+    def expire(_):
+        monkeypatch.setattr(Budget, "remaining", lambda _: 0)
+        return EXPIRED
+
+    cluster.script("Acquire", expire)
+    with pytest.raises(CallFailedError, match="confirmed in time") as failure, client.hold("r"):
+        pass
+    assert failure.value.code == 4  # DEADLINE_EXCEEDED
 
 
 def test_too_old_starts_again_from_a_new_log_position(cluster, client):

@@ -73,7 +73,7 @@ export class Acquisition {
       const message = `the cluster was unavailable, and no time is left to request ${resource} again`;
       throw new StatusError(message, status.UNAVAILABLE);
     }
-    throw new CallFailedError(`all requests for ${resource} expired before use; try a longer TTL`);
+    throw tooSlow(`all requests for ${resource} expired before use`);
   }
 
   /** Like `run`, but replaces the grant of `ticket`. It never starts again: a second request would be a duplicate. */
@@ -100,7 +100,7 @@ export class Acquisition {
     if (result instanceof Grant) {
       if (result.isLive()) return result;
       // The cluster has not refused anything: this call has used the ticket up.
-      throw new CallFailedError(`the grant of ${ticket.resource} arrived too late for its lease; try a longer TTL`);
+      throw tooSlow(`the grant of ${ticket.resource} arrived too late for its lease`);
     }
     if (result?.case === "ended") throw refusalOf(ticket, result.value.how);
     if (result?.case === "unknown") throw refusalOf(ticket);
@@ -213,4 +213,9 @@ export class Acquisition {
   #remainingWaitMs(): number {
     return Math.min(DAY_MS, Math.max(0, Math.ceil(this.#waitEnd - nowMs())));
   }
+}
+
+/** The code lets callers tell this from a refusal. */
+function tooSlow(problem: string): StatusError {
+  return new StatusError(`${problem}; try a longer TTL`, status.DEADLINE_EXCEEDED);
 }

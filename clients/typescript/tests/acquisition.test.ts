@@ -5,7 +5,7 @@ import { status } from "@grpc/grpc-js";
 
 import { monotonic } from "../src/clock.js";
 import { EndedHow, LeftHow } from "../src/gen/fencepost/v1/issuer_pb.js";
-import { ClientClosedError, LeaseLostError, NotAcquiredError, type Lease } from "../src/index.js";
+import { ClientClosedError, LeaseLostError, NotAcquiredError, type Event, type Lease } from "../src/index.js";
 import { failure, fakeCluster, granted, noResponse, outcome, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 
@@ -166,4 +166,14 @@ test("bad arguments name their field, and cause no call", async (t) => {
   await assert.rejects(client.hold("a", undefined as never), invalid("work"));
   await assert.rejects(client.hold("a", mustNotRun as never, {} as never), invalid("options"));
   assert.equal(nodeStatus.requests.length, 0);
+});
+
+test("a hold whose grants all expire before use fails as in an outage", async (t) => {
+  const events: Event[] = [];
+  const { client, acquire } = await fakeCluster(t, 1, { listener: (event) => events.push(event) });
+  const step = steppable(t, monotonic);
+  acquire.usually = () => (step(TTL_MS), outcome("ended", { how: EndedHow.EXPIRED }));
+  await assert.rejects(client.acquire("a"), { message: /expired before use/, code: status.DEADLINE_EXCEEDED });
+  await until(() => events.length);
+  assert.equal(events[0]!.reason, "unavailable");
 });

@@ -147,7 +147,12 @@ test("a first renewal that arrives after the deadline is no refusal, and its gra
   const step = steppable(t, Date);
   resume.usually = () => granted({ replayed: true });
   renew.next.push(() => (step(TTL_MS), { outcomes: [renewed] }));
-  const expected = { name: "CallFailedError", message: /too late/, canHaveHadEffect: true };
+  const expected = {
+    name: "CallFailedError",
+    message: /too late/,
+    code: status.DEADLINE_EXCEEDED,
+    canHaveHadEffect: true,
+  };
   await assert.rejects(client.resume(TICKET, { ttlMs: TTL_MS }, mustNotRun), expected);
   await until(() => release.requests.length);
 });

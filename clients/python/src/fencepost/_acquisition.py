@@ -51,7 +51,8 @@ class Acquisition:
         wait, wait_end = self._wait, _clock.monotonic() + self._wait
         while not (grant := await self._acquire(min(wait, SECONDS_MAX))):
             if self.budget.remaining() <= 0:
-                error = CallFailedError(f"no grant of {self.resource} was confirmed in time")
+                message = f"no grant of {self.resource} was confirmed in time"
+                error = CallFailedError(message, Code.DEADLINE_EXCEEDED.value[0])
                 error._is_outage = True
                 raise error
             wait = max(0, wait_end - _clock.monotonic())
