@@ -22,10 +22,10 @@ export function formatTicket({ resource, holder, token, issuer }: Ticket): strin
 }
 
 export function parseTicket(text: unknown): Ticket {
-  if (typeof text !== "string" || Buffer.byteLength(text) > TICKET_BYTES_MAX)
+  // `trim` also removes a byte order mark.
+  if (typeof text !== "string" || Buffer.byteLength(text.trim()) > TICKET_BYTES_MAX)
     throw new InvalidArgumentError("ticket", `must be a string of at most ${TICKET_BYTES_MAX} bytes, from detach`);
   try {
-    // `trim` also removes a byte order mark.
     const { resource, holder, token, issuer } = Object(JSON.parse(text.trim())) as Record<string, unknown>;
     if (typeof token !== "string" || !/^\d+$/.test(token))
       throw new InvalidArgumentError("token", "must be a string of digits");

@@ -30,7 +30,7 @@ test("one of several duplicates enters, with a higher token and before the waite
   const { client, detached } = inMemory(t);
   const ticket = await detached("a");
   const waiter = client.hold("a", { waitMs: TTL_MS }, ({ token }) => token);
-  const [first, second] = [client.resume(`\uFEFF ${ticket}\r\n`), client.resume(ticket, mustNotRun)];
+  const [first, second] = [client.resume(`\uFEFF ${ticket.padEnd(5000)}\r\n`), client.resume(ticket, mustNotRun)];
   await assert.rejects(second, refused("used"));
   const lease = await first;
   assert.ok(lease.token > BigInt((JSON.parse(ticket) as typeof FIELDS).token));

@@ -25,10 +25,11 @@ record Ticket(String resource, String holder, long token, String issuer) {
 
   /** The errors do not repeat the text, which may be a secret that was passed by mistake. */
   static Ticket parse(String text) {
-    if (required("ticket", text).length() > BYTES_MAX || text.getBytes(UTF_8).length > BYTES_MAX) {
+    String json = required("ticket", text).strip().replaceFirst("^\uFEFF", "").strip();
+    if (json.length() > BYTES_MAX || json.getBytes(UTF_8).length > BYTES_MAX) {
       throw invalid("is longer than " + BYTES_MAX + " bytes");
     }
-    Map<String, String> fields = strings(text.strip().replaceFirst("^\uFEFF", "").strip());
+    Map<String, String> fields = strings(json);
     for (String name : List.of("resource", "holder", "token", "issuer")) {
       if (!fields.containsKey(name)) {
         throw invalid("lacks the string \"" + name + "\"");

@@ -100,6 +100,15 @@ class TicketTest {
   }
 
   @Test
+  void blanksAroundATicketDoNotCountForItsLimit() {
+    var ticket = new Ticket("r", "h", 1, "memory");
+    String longest =
+        ticket.toJson().replace("}", " ".repeat(4_096 - ticket.toJson().length()) + "}");
+    assertEquals(ticket, Ticket.parse("\uFEFF " + longest + "\r\n"));
+    assertInvalid("ticket", () -> Ticket.parse(longest.replace("}", " }")));
+  }
+
+  @Test
   void refusalNamesItsCause() throws Exception {
     String released = client.holdSlot("s", 1).detach(HOUR);
     assertTrue(client.releaseTicket(released));
