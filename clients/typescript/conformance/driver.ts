@@ -11,7 +11,7 @@ import {
   NotAcquiredError,
   TicketRefusedError,
 } from "fencepost";
-import type { Event, HeldLease, HeldLeaseGroup, Lease, Listener } from "fencepost";
+import type { Event, Lease, LeaseGroup, Listener } from "fencepost";
 import { MemoryCluster } from "fencepost/testing";
 
 /** Each operation has only some of these fields. */
@@ -70,7 +70,7 @@ const timesOf = (command: Command) => ({
 
 /** Keeps the leases of one command until `release` or `cancel`. */
 class Block {
-  readonly leases: (HeldLease | HeldLeaseGroup)[] = [];
+  readonly leases: (Lease | LeaseGroup)[] = [];
   readonly cancellation = new AbortController();
   end = () => {};
   #isDetaching = false;
@@ -80,7 +80,7 @@ class Block {
     blocks.set(id, this);
   }
 
-  async keep(lease: HeldLease | HeldLeaseGroup): Promise<void> {
+  async keep(lease: Lease | LeaseGroup): Promise<void> {
     const onLost = () => this.#isDetaching || emit("lost", this.id);
     this.leases.push(lease);
     lease.signal.addEventListener("abort", onLost);
@@ -92,7 +92,7 @@ class Block {
   detach(keepMs: number): Promise<string> {
     const held = this.leases[0]!;
     this.#isDetaching = true;
-    const ticket = ("leases" in held ? (held.leases[0] as HeldLease) : held).detach(keepMs);
+    const ticket = client.detach("leases" in held ? held.leases[0]! : held, keepMs);
     this.#isDetaching = false;
     return ticket;
   }
@@ -125,7 +125,7 @@ function hold(command: Command): Promise<void> {
   const { op, id, resource, slots, wait_ms: waitMs } = command;
   const block = new Block(id);
   const options = { ...timesOf(command), signal: block.cancellation.signal };
-  const work = (lease: HeldLease) => {
+  const work = (lease: Lease) => {
     emit("held", id, { ...nameOf(lease), holder: lease.holder, headers: lease.headers() });
     return block.keep(lease);
   };
@@ -138,7 +138,7 @@ function hold(command: Command): Promise<void> {
 function holdAll(command: Command): Promise<void> {
   const { id, resources, wait_ms: waitMs } = command;
   const block = new Block(id);
-  const work = (group: HeldLeaseGroup) => {
+  const work = (group: LeaseGroup) => {
     emit("held_all", id, { leases: group.leases.map(nameOf) });
     return block.keep(group);
   };
@@ -148,7 +148,7 @@ function holdAll(command: Command): Promise<void> {
 
 function holdMany({ id, prefix, count, ttl_ms: ttlMs }: Command): Promise<void> {
   const block = new Block(id);
-  const work = (lease: HeldLease) => {
+  const work = (lease: Lease) => {
     if (block.leases.length + 1 === count) emit("held_many", id);
     return block.keep(lease);
   };
@@ -195,7 +195,7 @@ async function run(command: Command): Promise<void> {
     case "release_ticket":
       return emit("ticket_released", id, { ok: await client.releaseTicket(command.ticket) });
     case "move_at_most":
-      block!.leases[0]!.moveAtMost(command.at_most_ms!);
+      client.moveAtMost(block!.leases[0]!, command.at_most_ms!);
       return emit("moved", id);
     case "hold_all":
       return holdAll(command);

@@ -80,7 +80,7 @@ test("several resources", async () => {
 });
 
 test("ticket", async () => {
-  const ticket = await client.hold("datasets/7", (lease) => lease.detach(600_000));
+  const ticket = await client.hold("datasets/7", (lease) => client.detach(lease, 600_000));
 
   // In a worker:
   await client.resume(ticket, (lease) => assert.equal(lease.resource, "datasets/7"));
@@ -90,7 +90,7 @@ test("ticket", async () => {
 });
 
 test("release a ticket", async () => {
-  const ticket = await client.hold("datasets/7", (lease) => lease.detach(600_000));
+  const ticket = await client.hold("datasets/7", (lease) => client.detach(lease, 600_000));
   await client.releaseTicket(ticket); // The task could not be queued.
   assert.equal((await client.inspect("datasets/7")).grant, undefined);
 });
@@ -103,7 +103,7 @@ test("minimum hold", async () => {
 
 test("maximum hold", async () => {
   const job = client.hold("jobs/import", { atMostMs: 3_600_000 }, async (lease) => {
-    lease.moveAtMost(10); // After each step, set the time that the next one may take.
+    client.moveAtMost(lease, 10); // After each step, set the time that the next one may take.
     await setTimeout(60_000, undefined, { signal: lease.signal }); // This step is stuck.
   });
   await assert.rejects(job, LeaseLostError);

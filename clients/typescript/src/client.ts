@@ -10,13 +10,13 @@ import {
 } from "./errors.js";
 import { EventQueue } from "./events.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
-import { acquireAll, sortedResources, type HeldLeaseGroup } from "./group.js";
+import { acquireAll, sortedResources, type LeaseGroup } from "./group.js";
 import type { Fence } from "./guard/headers.js";
 import { startHandle, type StartedHold, type LeaseGroupHandle, type LeaseHandle } from "./handle.js";
 import { HOLDER_START_CHARS, Hold, type HoldTimes, type Session } from "./hold.js";
 import { changes, follow, type CurrentHolder } from "./holders.js";
 import { withJson } from "./json.js";
-import type { HeldLease } from "./lease.js";
+import type { HeldLease, Lease } from "./lease.js";
 import { AdmitCall } from "./register.js";
 import { Renewer } from "./renewer.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
@@ -67,8 +67,8 @@ export interface LockState {
   waiters: number;
 }
 
-type Held = HeldLease | HeldLeaseGroup;
-type Work<T, H extends Held = HeldLease> = (held: H) => T | PromiseLike<T>;
+type Held = Lease | LeaseGroup;
+type Work<T, H extends Held = Lease> = (held: H) => T | PromiseLike<T>;
 
 /** A client of one cluster. It connects at its first call, and does not keep the process alive while it is idle. */
 export class Client {
@@ -125,12 +125,12 @@ export class Client {
    *
    * If one is not acquired, or is lost before `work` starts, it releases the others and rejects with `NotAcquiredError`.
    */
-  holdAll<T>(resources: readonly string[], work: Work<T, HeldLeaseGroup>): Promise<T>;
-  holdAll<T>(resources: readonly string[], options: HoldOptions, work: Work<T, HeldLeaseGroup>): Promise<T>;
+  holdAll<T>(resources: readonly string[], work: Work<T, LeaseGroup>): Promise<T>;
+  holdAll<T>(resources: readonly string[], options: HoldOptions, work: Work<T, LeaseGroup>): Promise<T>;
   async holdAll<T>(
     resources: readonly string[],
-    options: HoldOptions | Work<T, HeldLeaseGroup> = {},
-    work?: Work<T, HeldLeaseGroup>,
+    options: HoldOptions | Work<T, LeaseGroup> = {},
+    work?: Work<T, LeaseGroup>,
   ): Promise<T> {
     if (typeof options === "function") return this.holdAll(resources, noOptions(work), options);
     return runWork(work, () => this.#holdAll(resources, options));
@@ -146,8 +146,8 @@ export class Client {
   }
 
   /** Like `hold`, but returns the lease, which is renewed until you release it: `await using lease = await ...`. */
-  acquire(resource: string, options?: HoldOptions): Promise<LeaseHandle & HeldLease>;
-  acquire(resource: string, options: HoldOptions = {}, work?: unknown): Promise<LeaseHandle & HeldLease> {
+  acquire(resource: string, options?: HoldOptions): Promise<LeaseHandle>;
+  acquire(resource: string, options: HoldOptions = {}, work?: unknown): Promise<LeaseHandle> {
     return startHandle(resource, () => {
       refuseWork("hold", options, work);
       return this.#holdOne(resource, waitOf(options), options);
@@ -155,13 +155,8 @@ export class Client {
   }
 
   /** Like `holdSlot`, but returns a handle as `acquire` does. */
-  acquireSlot(resource: string, slots: number, options?: HoldOptions): Promise<LeaseHandle & HeldLease>;
-  acquireSlot(
-    resource: string,
-    slots: number,
-    options: HoldOptions = {},
-    work?: unknown,
-  ): Promise<LeaseHandle & HeldLease> {
+  acquireSlot(resource: string, slots: number, options?: HoldOptions): Promise<LeaseHandle>;
+  acquireSlot(resource: string, slots: number, options: HoldOptions = {}, work?: unknown): Promise<LeaseHandle> {
     return startHandle(resource, () => {
       refuseWork("holdSlot", options, work);
       return this.#holdSlot(resource, slots, options);
@@ -169,12 +164,8 @@ export class Client {
   }
 
   /** Like `holdAll`, but returns a handle as `acquire` does. */
-  acquireAll(resources: readonly string[], options?: HoldOptions): Promise<LeaseGroupHandle & HeldLeaseGroup>;
-  acquireAll(
-    resources: readonly string[],
-    options: HoldOptions = {},
-    work?: unknown,
-  ): Promise<LeaseGroupHandle & HeldLeaseGroup> {
+  acquireAll(resources: readonly string[], options?: HoldOptions): Promise<LeaseGroupHandle>;
+  acquireAll(resources: readonly string[], options: HoldOptions = {}, work?: unknown): Promise<LeaseGroupHandle> {
     return startHandle(resources, () => {
       refuseWork("holdAll", options, work);
       return this.#holdAll(resources, options);
@@ -182,7 +173,26 @@ export class Client {
   }
 
   /**
-   * Like `hold`, but takes over the lock of a ticket from `HeldLease.detach`, with a higher token. Without `work`, it
+   * Sets the maximum hold of a lease or a group to `atMostMs` from now (up to 24 h), also if there was none. It makes no
+   * call, and does not shorten a minimum hold. Throws a `LeaseLostError` if the lock is lost.
+   */
+  moveAtMost(lease: Lease | LeaseGroup, atMostMs: number): void {
+    methodOf(lease, "moveAtMost", "must be a lease or a group from a client")(atMostMs);
+  }
+
+  /**
+   * Ends a lease but keeps its lock for `keepMs` (100 ms to 24 h), and returns a ticket for `resume`.
+   * `signal` of the lease aborts, and the end of the hold then neither releases the lock nor reports a loss.
+   *
+   * Within a minimum hold, it rejects with `InvalidArgumentError` and changes nothing. If its call fails or is
+   * cancelled, there is no ticket, and the lock is released. The lease's own `signal` does not cancel it.
+   */
+  async detach(lease: Lease, keepMs: number, options: CallOptions = {}): Promise<string> {
+    return methodOf(lease, "detach", "must be a single lease from a client")(keepMs, options);
+  }
+
+  /**
+   * Like `hold`, but takes over the lock of a ticket from `detach`, with a higher token. Without `work`, it
    * returns a handle as `acquire` does.
    *
    * Of all calls for one ticket, at most one gets the lock. The others reject with `TicketRefusedError`. A call that
@@ -190,7 +200,7 @@ export class Client {
    */
   resume<T>(ticket: string, work: Work<T>): Promise<T>;
   resume<T>(ticket: string, options: ResumeOptions, work: Work<T>): Promise<T>;
-  resume(ticket: string, options?: ResumeOptions): Promise<LeaseHandle & HeldLease>;
+  resume(ticket: string, options?: ResumeOptions): Promise<LeaseHandle>;
   resume<T>(ticket: string, options: ResumeOptions | Work<T> = {}, ...rest: Work<T>[]): Promise<unknown> {
     if (typeof options === "function") return runWork(options, () => this.#resume(ticket, noOptions(rest[0])));
     const start = () => this.#resume(ticket, options);
@@ -279,14 +289,14 @@ export class Client {
     return this.#closing;
   }
 
-  #holdOne(resource: string, waitMs: number, options: ElectOptions): Promise<StartedHold<HeldLease>> {
+  #holdOne(resource: string, waitMs: number, options: ElectOptions): Promise<StartedHold<Lease>> {
     validName("resource", resource);
     return this.#hold(resource, options, async (hold, signal) =>
       hold.toLease(await hold.acquire(resource, waitMs, signal)),
     );
   }
 
-  #resume(text: string, options: ResumeOptions): Promise<StartedHold<HeldLease>> {
+  #resume(text: string, options: ResumeOptions): Promise<StartedHold<Lease>> {
     checkOptions(options, [...ELECT_OPTIONS]);
     const ticket = parseTicket(text);
     return this.#hold(ticket.resource, options, async (hold, signal) =>
@@ -294,14 +304,14 @@ export class Client {
     );
   }
 
-  #holdSlot(resource: string, slots: number, options: HoldOptions): Promise<StartedHold<HeldLease>> {
+  #holdSlot(resource: string, slots: number, options: HoldOptions): Promise<StartedHold<Lease>> {
     const request = { ...validSemaphore(resource, slots), waitMs: waitOf(options) };
     return this.#hold(resource, options, (hold, signal) =>
       new SlotSearch(this.#session.transport, hold, request, signal).run(),
     );
   }
 
-  #holdAll(resources: readonly string[], options: HoldOptions): Promise<StartedHold<HeldLeaseGroup>> {
+  #holdAll(resources: readonly string[], options: HoldOptions): Promise<StartedHold<LeaseGroup>> {
     const sorted = sortedResources(resources);
     const waitMs = waitOf(options);
     return this.#hold(sorted, options, (hold, signal) => acquireAll(hold, sorted, waitMs, signal));
@@ -397,6 +407,12 @@ async function runWork<T, H extends Held>(
   const loss = await hold.end();
   if (loss) throw loss;
   return result;
+}
+
+function methodOf<K extends "detach" | "moveAtMost">(held: unknown, name: K, rule: string): HeldLease[K] {
+  const method = (held as HeldLease | undefined)?.[name];
+  if (typeof method !== "function") throw new InvalidArgumentError("lease", rule);
+  return method;
 }
 
 function lossOf(held: Held): Error | undefined {

@@ -15,10 +15,10 @@ export {
 } from "./errors.js";
 export type { TicketRefusedReason } from "./errors.js";
 export type { Event, EventKind, Listener, NotAcquiredReason } from "./events.js";
-export type { HeldLeaseGroup, LeaseGroup } from "./group.js";
+export type { LeaseGroup } from "./group.js";
 export type { LeaseGroupHandle, LeaseHandle } from "./handle.js";
 export type { CurrentHolder } from "./holders.js";
-export type { HeldLease, Lease } from "./lease.js";
+export type { Lease } from "./lease.js";
 export type { ClientOptions } from "./settings.js";
 
 endLoading();

@@ -21,20 +21,12 @@ export interface Lease {
   headers(): Record<string, string>;
 }
 
-/** A lease as a client provides it. Guards need only a `Lease`. */
+/**
+ * A lease with the parts behind `Client.detach` and `Client.moveAtMost`. No public signature may name it: programs
+ * implement `Lease` in their test doubles, which must keep compiling.
+ */
 export interface HeldLease extends Lease {
-  /**
-   * Ends this lease but keeps the lock for `keepMs` (100 ms to 24 h), and returns a ticket for `Client.resume`.
-   * `signal` of the lease aborts, and the end of the hold then neither releases the lock nor reports a loss.
-   *
-   * Within a minimum hold, it rejects with `InvalidArgumentError` and changes nothing. If its call fails or is
-   * cancelled, there is no ticket, and the lock is released. The lease's own `signal` does not cancel it.
-   */
   detach(keepMs: number, options?: { signal?: AbortSignal | undefined }): Promise<string>;
-  /**
-   * Sets the maximum hold to `atMostMs` from now (up to 24 h), also if there was none. It makes no call, and does not
-   * shorten a minimum hold. Throws a `LeaseLostError` if the lock is lost.
-   */
   moveAtMost(atMostMs: number): void;
 }
 

@@ -175,14 +175,14 @@ test("the maximum hold moves from now, also for a group and for a hold that had 
   const lease = await client.acquire("a", { ttlMs: 86_400_000, atMostMs: 100_000 });
   for (let n = 0; n < 3; n++) {
     step(60_000);
-    lease.moveAtMost(100_000);
+    client.moveAtMost(lease, 100_000);
   }
-  assert.throws(() => lease.moveAtMost(-1), { field: "atMostMs" });
+  assert.throws(() => client.moveAtMost(lease, -1), { field: "atMostMs" });
   step(100_000);
-  assert.throws(() => lease.moveAtMost(100_000), { name: "LeaseLostError" });
+  assert.throws(() => client.moveAtMost(lease, 100_000), { name: "LeaseLostError" });
 
   const group = await client.acquireAll(["b", "c"], { ttlMs: 86_400_000 });
-  group.moveAtMost(1);
+  client.moveAtMost(group, 1);
   await until(async () => !(await client.inspect("b")).grant && !(await client.inspect("c")).grant);
   await assert.rejects(group.release(), /maximum hold of 1 ms/);
 });

@@ -163,7 +163,7 @@ test("the timeout of a hold also limits its detach, and the wait for its release
   const [a, b] = [await client.acquire("a", { timeoutMs: 20 }), await client.acquire("b", { timeoutMs: 20 })];
   cluster.setAvailable(false);
   await a.release();
-  await assert.rejects(b.detach(TTL_MS), { name: "CallFailedError" });
+  await assert.rejects(client.detach(b, TTL_MS), { name: "CallFailedError" });
   cluster.setAvailable(true);
   await until(async () => !(await client.inspect("a")).grant && !(await client.inspect("b")).grant);
 });

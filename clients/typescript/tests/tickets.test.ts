@@ -4,7 +4,7 @@ import { test, type TestContext } from "node:test";
 import { status } from "@grpc/grpc-js";
 
 import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
-import { ClientClosedError, LeaseLostError, type ClientOptions, type Event, type HeldLease } from "../src/index.js";
+import { ClientClosedError, LeaseLostError, type ClientOptions, type Event } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
 import { delayed, failure, fakeCluster, granted, noResponse, outcome, renewed, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
@@ -22,7 +22,8 @@ function inMemory(t: TestContext, options?: ClientOptions) {
   const cluster = MemoryCluster.isolated();
   const client = cluster.client(options);
   t.after(() => client.close());
-  const detached = (resource: string, keepMs = TTL_MS) => client.hold(resource, (lease) => lease.detach(keepMs));
+  const detached = (resource: string, keepMs = TTL_MS) =>
+    client.hold(resource, (lease) => client.detach(lease, keepMs));
   return { cluster, client, detached };
 }
 
@@ -43,7 +44,7 @@ test("one of several duplicates enters, with a higher token and before the waite
   assert.equal(await client.releaseTicket(ticket), false);
   assert.equal((await client.inspect("a")).grant?.token, lease.token);
 
-  const next = await lease.detach(TTL_MS);
+  const next = await client.detach(lease, TTL_MS);
   await lease.release();
   const token = await client.resume(next, { ttlMs: TTL_MS }, ({ token }) => token);
   assert.ok(lease.token < token && token < (await waiter));
@@ -53,7 +54,7 @@ test("a refusal has its cause, and its event is neither busy nor an outage", asy
   const events: Event[] = [];
   const { cluster, client, detached } = inMemory(t, { listener: (event) => events.push(event) });
   const tickets = {
-    released: await client.holdSlot("s", 1, (lease) => lease.detach(TTL_MS)),
+    released: await client.holdSlot("s", 1, (lease) => client.detach(lease, TTL_MS)),
     expired: await detached("b", 100),
     revoked: await detached("c"),
     unknown: JSON.stringify({ ...FIELDS, issuer: "memory" }),
@@ -73,13 +74,15 @@ test("a detach that is refused changes nothing", async (t) => {
   const { cluster, client } = inMemory(t);
   const group = await client.acquireAll(["a", "b"]);
   const [minimum, plain] = [await client.acquire("c", { atLeastMs: TTL_MS }), await client.acquire("d")];
-  await assert.rejects((group.leases[0] as HeldLease).detach(TTL_MS), invalid("lease"));
-  await assert.rejects(minimum.detach(TTL_MS), invalid("lease"));
-  await assert.rejects(plain.detach(99), invalid("keepMs"));
-  await assert.rejects(plain.detach(TTL_MS, { signal: {} as never }), invalid("signal"));
+  await assert.rejects(client.detach(group.leases[0]!, TTL_MS), invalid("lease"));
+  for (const other of [group, undefined, FIELDS])
+    await assert.rejects(client.detach(other as never, TTL_MS), invalid("lease"));
+  await assert.rejects(client.detach(minimum, TTL_MS), invalid("lease"));
+  await assert.rejects(client.detach(plain, 99), invalid("keepMs"));
+  await assert.rejects(client.detach(plain, TTL_MS, { signal: {} as never }), invalid("signal"));
   for (const held of [group, minimum, plain]) held.check();
   cluster.revoke("d");
-  await assert.rejects(plain.detach(TTL_MS), LeaseLostError);
+  await assert.rejects(client.detach(plain, TTL_MS), LeaseLostError);
 });
 
 test("a damaged or foreign ticket causes no call with an effect, and no event", async (t) => {
@@ -105,7 +108,7 @@ test("nothing releases a detached lock, even if the hold ends before the respons
   const late = delayed({ outcomes: [renewed] });
   renew.next.push(failure(status.UNAVAILABLE), late.handler);
   const lease = await client.acquire("a", { ttlMs: TTL_MS });
-  const [ticket, ended] = [lease.detach(7000), lease.release()];
+  const [ticket, ended] = [client.detach(lease, 7000), lease.release()];
   assert.throws(() => lease.check(), LeaseLostError);
   await until(() => renew.requests.length === 2);
   late.respond();
@@ -120,24 +123,24 @@ test("a detach releases the lock after a refusal, a cancellation, or when the cl
   const acquire = () => client.acquire("a", { ttlMs: TTL_MS });
   renew.next.push(() => ({ outcomes: [outcome("ended", { how: EndedHow.REVOKED })] }));
   renew.usually = noResponse;
-  await assert.rejects((await acquire()).detach(TTL_MS), { name: "LeaseLostError", message: /revoked/ });
+  await assert.rejects(client.detach(await acquire(), TTL_MS), { name: "LeaseLostError", message: /revoked/ });
 
   const lease = await acquire();
-  await assert.rejects(lease.detach(TTL_MS, { signal: AbortSignal.timeout(10) }), { name: "TimeoutError" });
+  await assert.rejects(client.detach(lease, TTL_MS, { signal: AbortSignal.timeout(10) }), { name: "TimeoutError" });
   await assert.rejects(lease.release(), LeaseLostError);
 
-  await Promise.all([assert.rejects((await acquire()).detach(TTL_MS), ClientClosedError), client.close()]);
+  await Promise.all([assert.rejects(client.detach(await acquire(), TTL_MS), ClientClosedError), client.close()]);
   assert.equal(release.requests.length, 3);
 });
 
 test("the signal of a lease does not cancel its detach, and one that has aborted before releases the lock", async (t) => {
   const { client } = inMemory(t);
   for (const derive of [(signal: AbortSignal) => signal, (signal: AbortSignal) => AbortSignal.any([signal])]) {
-    const ticket = await client.hold("a", (lease) => lease.detach(TTL_MS, { signal: derive(lease.signal) }));
+    const ticket = await client.hold("a", (lease) => client.detach(lease, TTL_MS, { signal: derive(lease.signal) }));
     await client.resume(ticket, () => {});
   }
   const lease = await client.acquire("a", { ttlMs: TTL_MS });
-  await assert.rejects(lease.detach(TTL_MS, { signal: AbortSignal.abort() }), { name: "AbortError" });
+  await assert.rejects(client.detach(lease, TTL_MS, { signal: AbortSignal.abort() }), { name: "AbortError" });
   assert.throws(() => lease.check(), LeaseLostError);
   await until(async () => !(await client.inspect("a")).grant);
 });

@@ -1,0 +1,23 @@
+// Programs replace the client in their tests. Such doubles compile only while its methods use the released types.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import type { Client, Lease, LeaseGroup, LeaseGroupHandle, LeaseHandle } from "../src/index.js";
+import { MemoryCluster } from "../src/testing/index.js";
+
+type Acquired<K extends "acquire" | "acquireSlot" | "acquireAll"> = Awaited<ReturnType<Client[K]>>;
+type Given<K extends "hold" | "elect" | "holdAll"> = Parameters<Parameters<Client[K]>[2]>[0];
+
+test("a double can provide the released types, and the client still accepts them", async (t) => {
+  const client = MemoryCluster.isolated().client();
+  t.after(() => client.close());
+  const handle: LeaseHandle = await client.acquire("a");
+  const handles: LeaseGroupHandle = await client.acquireAll(["b", "c"]);
+  const lease: Lease = handle satisfies Acquired<"acquire"> & Acquired<"acquireSlot">;
+  const group: LeaseGroup = handles satisfies Acquired<"acquireAll">;
+
+  client.moveAtMost(group satisfies Given<"holdAll">, 60_000);
+  const ticket = await client.detach(lease satisfies Given<"hold"> & Given<"elect">, 60_000);
+  assert.equal(await client.releaseTicket(ticket), true);
+});
