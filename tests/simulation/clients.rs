@@ -138,7 +138,7 @@ impl Clients {
         Caller {
             id,
             node: host.into(),
-            channel: channel(host, self.control.scenario.call_time()),
+            channel: channel(host, CLIENT_PORT, self.control.scenario.call_time()),
             recorder: self.recorder.clone(),
         }
     }
@@ -188,14 +188,14 @@ pub(crate) fn node_clients(control: &Control) -> Vec<NodeClient> {
         NodeClient::with_channel(
             address(host, CLIENT_PORT),
             deadline,
-            channel(host, deadline),
+            channel(host, CLIENT_PORT, deadline),
         )
     };
     control.node_hosts().into_iter().map(connect).collect()
 }
 
-fn channel(host: Host, deadline: Duration) -> Channel {
-    let endpoint = Endpoint::from_shared(format!("http://{}", address(host, CLIENT_PORT))).unwrap();
+pub(crate) fn channel(host: Host, port: u16, deadline: Duration) -> Channel {
+    let endpoint = Endpoint::from_shared(format!("http://{}", address(host, port))).unwrap();
     // Without pings, a connection would stay silent until TCP repeats its packets.
     let endpoint = endpoint
         .http2_keep_alive_interval(deadline)

@@ -7,6 +7,7 @@
     reason = "tests read clocks for their timeouts, and fail by panicking"
 )]
 
+mod agreement;
 mod cases;
 mod clients;
 mod control;

@@ -137,6 +137,9 @@ async fn run(mut script: Script) {
     ] {
         log::count(situation, times.load(Ordering::Relaxed));
     }
+    if scenario.member_change.is_some() {
+        script.check_members().await;
+    }
     if scenario.loses_all_disks && !log::has_failed() {
         lose_all_disks(&mut script).await;
     }
