@@ -63,6 +63,8 @@ pub(crate) struct Control {
     pub(crate) scenario: Scenario,
     /// The host whose node an operator removes or moves.
     pub(crate) leaving: OnceLock<Host>,
+    /// Replace the usual settings of the new machine, from its next start.
+    pub(crate) new_node_flags: Mutex<Vec<(&'static str, &'static str)>>,
     conditions: Mutex<Vec<Condition>>,
     machines: Mutex<BTreeMap<Host, Machine>>,
 }
@@ -80,6 +82,7 @@ impl Control {
         Arc::new(Self {
             machines: Mutex::new(machines.collect()),
             leaving: OnceLock::new(),
+            new_node_flags: Mutex::default(),
             conditions: Mutex::new(conditions.into_iter().collect()),
             scenario,
         })

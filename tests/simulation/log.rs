@@ -44,6 +44,7 @@ const LOGGED_SITUATIONS: [(&str, &str); 11] = [
 thread_local! {
     static PLACE: Cell<(Host, Duration)> = const { Cell::new((0, Duration::ZERO)) };
     static INFO_LINES: Cell<u64> = const { Cell::new(0) };
+    static LINES: RefCell<Vec<String>> = RefCell::default();
     static EXPECTED_ERRORS: RefCell<BTreeSet<&'static str>> = RefCell::default();
     static FORBIDDEN_TEXTS: RefCell<Vec<&'static str>> = RefCell::default();
     static FINDINGS: RefCell<Findings> = RefCell::default();
@@ -125,6 +126,11 @@ pub(crate) fn info_lines() -> u64 {
     INFO_LINES.get()
 }
 
+/// Whether any node has logged this text.
+pub(crate) fn contains(text: &str) -> bool {
+    LINES.with_borrow(|lines| lines.iter().any(|line| line.contains(text)))
+}
+
 pub(crate) fn has_failed() -> bool {
     FINDINGS.with_borrow(|findings| !findings.failures.is_empty())
 }
@@ -172,6 +178,7 @@ impl<S: Subscriber> Layer<S> for LogJudge {
         if is_false_alarm {
             fail(format!("FALSE-ALARM: {line}"));
         }
+        LINES.with_borrow_mut(|lines| lines.push(line));
     }
 }
 

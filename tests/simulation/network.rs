@@ -159,7 +159,7 @@ impl Network {
     fn send(&mut self, packet: Packet, now: Duration, conditions: &[Condition]) {
         (now, ends(&packet), &segment(&packet).payload).hash(&mut self.trace);
         if !segment(&packet).payload.is_empty() {
-            observer::count_packet(ends(&packet).1);
+            observer::record_packet(ends(&packet).1, &segment(&packet).payload);
         }
         let delays = conditions.iter().filter_map(|condition| match condition {
             Condition::Delayed(host, delay) if ip(*host) == packet.src => Some(*delay),

@@ -22,9 +22,22 @@ thread_local! {
     static CONDITIONS: RefCell<Vec<(Condition, Range<Duration>)>> = RefCell::default();
     static OBSERVED: RefCell<Circumstances> = RefCell::default();
     static PACKETS: RefCell<BTreeMap<SocketAddr, u64>> = RefCell::default();
+    static CAPTURES: RefCell<BTreeMap<SocketAddr, Vec<u8>>> = RefCell::default();
 }
 
-pub(crate) fn count_packet(to: SocketAddr) {
+/// Returns the data that is sent to this address during the next `time`.
+pub(crate) async fn capture(to: SocketAddr, time: Duration) -> Vec<u8> {
+    CAPTURES.with_borrow_mut(|all| all.insert(to, Vec::new()));
+    tokio::time::sleep(time).await;
+    CAPTURES.with_borrow_mut(|all| all.remove(&to).unwrap())
+}
+
+pub(crate) fn record_packet(to: SocketAddr, data: &[u8]) {
+    CAPTURES.with_borrow_mut(|all| {
+        if let Some(captured) = all.get_mut(&to) {
+            captured.extend(data);
+        }
+    });
     PACKETS.with_borrow_mut(|all| *all.entry(to).or_default() += 1);
 }
 

@@ -7,14 +7,13 @@ use fencepost_server::simulation::SimulatedDisk;
 use fencepost_testing::library_locks::hold_lock;
 use tokio::time::{sleep, timeout};
 
-use super::{check, quiet};
+use super::{check, ms, quiet, with_blank_node};
 use crate::{
     control::{
         Condition::{Held, Killed, SlowDisk},
         PEER_PORT, address,
     },
     log,
-    members::MemberChange,
     scenario::Scenario,
     script::{Script, expect},
 };
@@ -43,14 +42,91 @@ fn a_blank_node_replaces_its_member_after_30_seconds() {
     });
 }
 
-/// The leader does not call a learner before the commit. If it tries again at once, the run fails with BUSY.
 #[test]
-fn a_leader_is_idle_while_a_new_learner_is_not_committed() {
+fn a_replacement_waits_for_the_silence_of_the_member_and_then_completes_by_itself() {
     let scenario = |seed| Scenario {
-        member_change: Some(MemberChange::AddAndRemove),
+        replace_after: Some(ms(3_000)),
         ..quiet(seed)
     };
     check(scenario, |mut script| async move {
+        let [leader, lost, _] = script.start().await;
+        let refusal = script
+            .nemesis
+            .operator
+            .replace_node(lost.into())
+            .await
+            .unwrap_err();
+        assert!(
+            refusal.to_string().contains("needs no replacement"),
+            "{refusal}"
+        );
+        let lost_at = Instant::now();
+        script.nemesis.exchange_disks(&[lost], Vec::new()).await;
+        expect("the replacement starts", async {
+            while script
+                .status(leader)
+                .await
+                .members
+                .iter()
+                .all(|it| it.node_id != 4)
+            {
+                sleep(ms(200)).await;
+                script
+                    .nemesis
+                    .operator
+                    .replace_node(lost.into())
+                    .await
+                    .unwrap();
+            }
+        })
+        .await;
+        assert!(lost_at.elapsed() >= ms(3_000), "{:?}", lost_at.elapsed());
+        script.verify().await;
+        let members = script.status(leader).await.members;
+        assert!(
+            members.len() == 3 && members[2].node_id == 4 && members[2].voter,
+            "{members:?}"
+        );
+    });
+}
+
+#[test]
+fn a_removed_leader_stops() {
+    check(quiet, |mut script| async move {
+        let [leader, ..] = script.start().await;
+        script.control.leaving.set(leader).unwrap();
+        script.operator_at(leader).remove(leader).await.unwrap();
+        sleep(ms(2_000)).await;
+        assert!(
+            script.control.conditions().contains(&Killed(leader)),
+            "it still runs"
+        );
+        script.verify().await;
+    });
+}
+
+#[test]
+fn two_changes_at_once_are_both_made() {
+    check(with_blank_node, |mut script| async move {
+        let [leader, removed, _] = script.start().await;
+        let operator = script.operator_at(leader);
+        operator.add(4, 4).await.unwrap();
+        script.wait_until_caught_up().await;
+        script.control.leaving.set(removed).unwrap();
+        tokio::try_join!(operator.promote(4), operator.remove(removed)).unwrap();
+        let members = script.status(leader).await.members;
+        assert!(
+            members.len() == 3 && members.iter().all(|it| it.voter),
+            "{members:?}"
+        );
+        script.verify().await;
+    });
+}
+
+/// The leader does not call a learner before the commit. If it tries again at once, the run fails with BUSY.
+#[test]
+fn a_leader_is_idle_while_a_new_learner_is_not_committed() {
+    check(with_blank_node, |mut script| async move {
         let [leader, one, other] = script.start().await;
         let slow = script
             .control

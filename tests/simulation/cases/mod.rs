@@ -1,11 +1,17 @@
 //! Scripted cases, mostly on three nodes with the default settings. Simulated time makes them quick, and their bounds exact.
 
+mod elections;
+mod floors;
+mod invalid_calls;
 mod leases;
 mod members;
 mod moves;
 mod one_network;
+mod operator;
+mod outcomes;
 mod readiness;
 mod reads;
+mod refused_changes;
 mod restarts;
 mod round_trips;
 mod slow_disks;
@@ -25,11 +31,17 @@ use fencepost_testing::{
     size::short_or_full,
     test_client::{LockRequest, TestClient},
 };
+use futures_util::future::join_all;
+use tokio::time::sleep;
 
 use crate::{
     clients::node_clients,
-    control::Host,
+    control::{
+        Condition::{Held, Killed, SlowDisk},
+        Host, Imposed,
+    },
     judge,
+    members::MemberChange,
     scenario::Scenario,
     script::{Script, expect},
     search::Test,
@@ -75,6 +87,14 @@ fn patient(seed: u64) -> Scenario {
     }
 }
 
+/// Node 4 runs, and waits to be added.
+fn with_blank_node(seed: u64) -> Scenario {
+    Scenario {
+        member_change: Some(MemberChange::AddAndRemove),
+        ..quiet(seed)
+    }
+}
+
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
@@ -105,11 +125,57 @@ impl Script {
         self.node(host).status().await.unwrap()
     }
 
+    fn slow_down(&self, hosts: &[Host], sync: Duration) -> Imposed {
+        self.control
+            .impose(hosts.iter().map(|host| SlowDisk(*host, sync)))
+    }
+
+    fn isolate(&self, host: Host, others: [Host; 2]) -> Imposed {
+        let links = others.map(|other| [Held(host, other), Held(other, host)]);
+        self.control.impose(links.concat())
+    }
+
+    async fn until(&self, what: &str, is_done: impl Fn() -> bool) {
+        expect(what, async {
+            while !is_done() {
+                sleep(ms(1)).await;
+            }
+        })
+        .await;
+    }
+
+    /// Kills the node, and returns when it has started again.
+    async fn restart(&self, host: Host) {
+        let killed = self.control.impose([Killed(host)]);
+        sleep(ms(20)).await;
+        drop(killed);
+        expect("the node starts", self.wait_for(&[host], |_| true)).await;
+    }
+
+    /// Commits this many entries at once.
+    async fn fill_log(&self, leader: Host, entries: usize) {
+        let node = self.node(leader);
+        let grants = join_all((0..entries).map(|_| node.try_grant("filler", 600_000))).await;
+        assert!(grants.iter().all(Option::is_some));
+    }
+
+    /// Commits entries until a node that is absent now needs a snapshot.
+    async fn purge_log(&self, leader: Host) {
+        let last = self.status(leader).await.last_log_index;
+        expect("the log is purged", async {
+            while self.status(leader).await.purged_index <= last {
+                self.fill_log(leader, 8).await;
+            }
+        })
+        .await;
+    }
+
     /// Applies all checks. No fault may be left.
     pub(crate) async fn verify(&mut self) {
         let info = self.probe().await;
         self.wait_until_caught_up().await;
         judge::apply_all_checks(&self.history(info));
+        self.check_members().await;
     }
 }
 

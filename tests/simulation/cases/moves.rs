@@ -6,7 +6,7 @@ use fencepost::ErrorKind;
 use fencepost_proto::v1::StatusResponse;
 use tokio::time::{sleep, timeout};
 
-use super::{check, quiet};
+use super::{check, operator::assert_refused, quiet};
 use crate::{
     control::{
         CLIENT_PORT,
@@ -79,6 +79,37 @@ fn a_confirmation_needs_the_member_at_its_new_address() {
         // The return of the voter needs no operator.
         drop(lost);
         script.grant().await;
+        script.verify().await;
+    });
+}
+
+/// The other three would be a quorum.
+#[test]
+fn a_move_waits_for_all_other_voters_and_updates_both_addresses() {
+    let scenario = |seed| Scenario {
+        nodes: 5,
+        ..with_new_machine(seed)
+    };
+    check(scenario, |mut script| async move {
+        script.start().await;
+        let leader = script.control.leader().unwrap();
+        let [moved, other] = [0, 1].map(|n| (leader + n) % 5 + 1);
+        let down = script.control.impose([Killed(other)]);
+        script.nemesis.restart_on_new_machine(moved).await;
+        assert_refused(
+            script.operator_at(leader).update(moved, 6).await,
+            "while all other voters answer",
+        );
+        drop(down);
+        expect("the move", script.nemesis.update_node(moved, false)).await;
+        let to = address(6, CLIENT_PORT).to_string();
+        let is_recorded =
+            |all: &[StatusResponse]| all[0].members.iter().any(|it| it.client_address == to);
+        expect(
+            "the client address is recorded",
+            script.wait_for(&[leader], is_recorded),
+        )
+        .await;
         script.verify().await;
     });
 }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::{check, quiet};
+use super::{LONG, check, ms, operator::assert_refused, quiet, with_blank_node};
 use crate::{
     control::Condition::{Cut, Killed, PoweredOff, SlowDisk},
+    log,
     scenario::Scenario,
 };
 
@@ -54,6 +55,78 @@ fn a_snapshot_that_conflicts_with_the_log_removes_no_acknowledged_entry() {
         script.wait_until_caught_up().await;
         assert!(script.status(old).await.snapshot_index > 20);
         drop(slow);
+        script.verify().await;
+    });
+}
+
+#[test]
+fn a_node_learns_the_members_from_a_snapshot_and_keeps_them() {
+    let scenario = |seed| Scenario {
+        snapshot_entries: 8,
+        ..with_blank_node(seed)
+    };
+    check(scenario, |mut script| async move {
+        let [leader, absent, removed] = script.start().await;
+        // It restarts from this snapshot, with the old members.
+        script.purge_log(leader).await;
+        let down = script.control.impose([Killed(absent)]);
+        script.nemesis.add_and_remove(removed).await;
+        script.purge_log(leader).await;
+        drop(down);
+        script.wait_until_caught_up().await;
+        script.check_members().await;
+
+        // It starts from the received snapshot, and then from one that it has taken itself.
+        for _ in 0..2 {
+            script.restart(absent).await;
+            script.wait_until_caught_up().await;
+            script.check_members().await;
+            script.purge_log(leader).await;
+        }
+        script
+            .node(leader)
+            .transfer_leader(absent.into())
+            .await
+            .unwrap();
+        assert_refused(
+            script.operator_at(absent).add(removed, removed).await,
+            "never reused",
+        );
+        script.verify().await;
+    });
+}
+
+/// A newer snapshot would purge the entries that the receiver needs next.
+#[test]
+fn until_a_snapshot_is_durable_its_sender_neither_counts_nor_replaces_it() {
+    let scenario = |seed| Scenario {
+        snapshot_entries: 8,
+        ..quiet(seed)
+    };
+    check(scenario, |mut script| async move {
+        let [leader, receiver, _] = script.start().await;
+        let down = script.control.impose([Killed(receiver)]);
+        script.purge_log(leader).await;
+        drop(down);
+        script
+            .until("a snapshot is sent", || {
+                log::contains("receiving a snapshot")
+            })
+            .await;
+        let hanging = script.slow_down(&[receiver], LONG);
+        let sent = script.status(leader).await.snapshot_index;
+        script.fill_log(leader, 100).await;
+        sleep(ms(300)).await;
+        let status = script.status(leader).await;
+        assert!(
+            status.members[usize::from(receiver) - 1].matched_index < Some(sent),
+            "{status:?}"
+        );
+        assert_eq!(status.snapshot_index, sent);
+
+        script.restart(receiver).await;
+        drop(hanging);
+        script.purge_log(leader).await;
         script.verify().await;
     });
 }

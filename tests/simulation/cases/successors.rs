@@ -37,7 +37,7 @@ fn with_node_1_avoiding(seed: u64) -> Scenario {
 
 impl Script {
     /// Returns the first leader other than `old`.
-    async fn successor_of(&self, old: Host) -> Host {
+    pub(super) async fn successor_of(&self, old: Host) -> Host {
         // During an election, the disk of an earlier leader may have the only won term.
         let term = self.last_term();
         let elected = async {
@@ -71,7 +71,7 @@ impl Script {
         assert_ne!(self.successor_of(leader).await, unwanted, "after a removal");
     }
 
-    async fn assert_stays_leader(&self, leader: Host, time: Duration) {
+    pub(super) async fn assert_stays_leader(&self, leader: Host, time: Duration) {
         let term = self.status(leader).await.term;
         sleep(time).await;
         assert_eq!(self.control.leader(), Some(leader));
@@ -170,6 +170,28 @@ fn a_node_that_gave_way_gets_the_leadership_back_only_after_a_restart() {
         sleep(ms(100)).await;
         drop(restart);
         assert_eq!(script.successor_of(1).await, leader);
+    });
+}
+
+#[test]
+fn a_node_that_gave_way_because_of_its_disk_does_not_get_the_leadership_back() {
+    let scenario = |seed| Scenario {
+        avoids_leading: vec![2, 3],
+        ..quiet(seed)
+    };
+    check(scenario, |mut script| async move {
+        script.start().await;
+        script
+            .until("node 1 leads", || script.control.leader() == Some(1))
+            .await;
+        let stuck = script.slow_down(&[1], LONG);
+        let (successor, _) = tokio::join!(script.successor_of(1), script.burst());
+        drop(stuck);
+        // Quick syncs show that the disk works again.
+        for _ in 0..20 {
+            script.fill_log(successor, 1).await;
+        }
+        script.assert_stays_leader(successor, ms(2_000)).await;
     });
 }
 

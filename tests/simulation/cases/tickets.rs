@@ -16,8 +16,8 @@ use tokio::{
 use super::{LONG, acquire, check, ms, quiet};
 use crate::{
     control::{
-        Condition::{Held, Killed, Paused, SlowDisk},
-        Host, Imposed,
+        Condition::{Held, Killed, Paused},
+        Host,
     },
     scenario::Scenario,
     script::{Script, expect},
@@ -97,27 +97,8 @@ impl Script {
         waiter
     }
 
-    fn slow_down(&self, hosts: &[Host], sync: Duration) -> Imposed {
-        self.control
-            .impose(hosts.iter().map(|host| SlowDisk(*host, sync)))
-    }
-
-    fn isolate(&self, host: Host, others: [Host; 2]) -> Imposed {
-        let links = others.map(|other| [Held(host, other), Held(other, host)]);
-        self.control.impose(links.concat())
-    }
-
-    async fn until(&self, what: &str, is_done: impl Fn() -> bool) {
-        expect(what, async {
-            while !is_done() {
-                sleep(ms(1)).await;
-            }
-        })
-        .await;
-    }
-
     /// Returns the node that a host has voted for, if that vote is synced and for a later term than `term`.
-    fn vote_after(&self, host: Host, term: u64) -> Option<Host> {
+    pub(super) fn vote_after(&self, host: Host, term: u64) -> Option<Host> {
         let vote = self.control.machines()[&host].disk.vote()?;
         vote.node_id.filter(|_| vote.term > term)?.try_into().ok()
     }

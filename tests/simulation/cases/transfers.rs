@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use fencepost::ErrorKind;
 use tokio::time::sleep;
 
-use super::{LONG, check, quiet};
+use super::{LONG, check, operator::assert_refused, quiet};
 use crate::{
     control::Condition::{Blocked, Cut, Delayed, Killed, SlowDisk, Stopped},
     scenario::Scenario,
@@ -90,5 +90,21 @@ fn a_chosen_node_with_a_slow_disk_has_the_time_to_win() {
         assert_eq!(script.status(chosen).await.term, term + 1);
         drop(slow);
         script.verify().await;
+    });
+}
+
+#[test]
+fn a_stuck_leader_refuses_a_transfer_that_needs_its_vote() {
+    check(quiet, |mut script| async move {
+        let [leader, chosen, other] = script.start().await;
+        let _faults = script
+            .control
+            .impose([Killed(other), SlowDisk(leader, LONG)]);
+        script.burst().await;
+        sleep(Duration::from_secs(3)).await;
+        assert_refused(
+            script.node(leader).transfer_leader(chosen.into()).await,
+            "too few other voters",
+        );
     });
 }
