@@ -30,6 +30,9 @@ pub(super) enum MarkLocation {
 /// The maximum number of attempts of a write that the database rolled back because of a conflict.
 const ATTEMPTS_MAX: u32 = 100;
 
+const READ_UNCOMMITTED: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED";
+const READ_COMMITTED: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
+
 pub(super) struct DatabaseSubject<DB> {
     pub(super) mark_location: MarkLocation,
     pub(super) equal: EqualTokens,
@@ -51,6 +54,7 @@ pub(super) struct DatabaseHandle<DB: ConformanceDatabase> {
     rows: GuardedTable<DB>,
     pub(super) marks: GuardTable<DB>,
     mark_location: MarkLocation,
+    sees_uncommitted: bool,
 }
 
 impl<DB: ConformanceDatabase> Subject for DatabaseSubject<DB> {
@@ -121,6 +125,7 @@ impl<DB: ConformanceDatabase> Instance for DatabaseInstance<DB> {
             rows,
             marks,
             mark_location: self.mark_location,
+            sees_uncommitted: self.setup_sql == READ_UNCOMMITTED,
         })
     }
 
@@ -158,6 +163,10 @@ impl<DB: ConformanceDatabase> Handle for DatabaseHandle<DB> {
     }
 
     async fn read(&mut self, resource: &ResourceName) -> Result<Contents, BoxError> {
+        // The server may not have rolled back the transaction of a crashed process yet.
+        if self.sees_uncommitted {
+            DB::execute_sql(&mut self.connection, READ_COMMITTED).await?;
+        }
         let (value, mark) = DB::read_row(&mut self.connection, resource).await?;
         let mark = match self.mark_location {
             MarkLocation::InRows => mark,
@@ -166,6 +175,9 @@ impl<DB: ConformanceDatabase> Handle for DatabaseHandle<DB> {
                 mark.map(|mark| mark.token)
             }
         };
+        if self.sees_uncommitted {
+            DB::execute_sql(&mut self.connection, READ_UNCOMMITTED).await?;
+        }
         Ok(Contents { value, mark })
     }
 }
@@ -319,8 +331,8 @@ async fn a_table_of_marks_in_postgres_conforms_at_the_default_level() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_of_marks_in_mariadb_conforms_at_every_isolation_level() {
     for setup_sql in [
-        "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
-        "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+        READ_UNCOMMITTED,
+        READ_COMMITTED,
         "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
         "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE",
     ] {
