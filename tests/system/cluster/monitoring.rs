@@ -8,9 +8,7 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-/// The page that documents the metrics. Those of nodes come first, then those of programs that use guards.
-const MONITORING: &str = include_str!("../../../docs/monitoring.md");
-const GUARDS_HEADING: &str = "\n## Guards\n";
+const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_metrics_page_contains_all_documented_metrics() {
@@ -31,8 +29,7 @@ async fn the_metrics_page_contains_all_documented_metrics() {
         assert_eq!(code, 200);
         served.push_str(&page);
     }
-    let (node_metrics, _) = MONITORING.split_once(GUARDS_HEADING).unwrap();
-    for row in node_metrics.lines().filter(|line| line.starts_with('|')) {
+    for row in METRICS.lines().filter(|line| line.starts_with('|')) {
         documented.extend(row.split('`').filter(|it| it.starts_with("fencepost_")));
     }
 
