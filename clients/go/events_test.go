@@ -148,7 +148,7 @@ func TestReasonTellsABusyLockFromAnOutage(t *testing.T) {
 	failWith := func(code codes.Code) func(*exchange) {
 		return func(e *exchange) { e.fail(code, map[string]string{"retry_after_ms": "100"}) }
 	}
-	for _, c := range []struct {
+	for n, c := range []struct {
 		script   func(*exchange)
 		deadline time.Duration
 		want     Reason
@@ -162,13 +162,21 @@ func TestReasonTellsABusyLockFromAnOutage(t *testing.T) {
 		{failWith(codes.PermissionDenied), time.Hour, ReasonOther},
 		{failWith(codes.InvalidArgument), time.Hour, ""},
 	} {
+		script := func(e *exchange) {
+			on("Acquire", c.script)(e)
+			if e.is("Withdraw", 1) {
+				e.delay(ms) // Its response ends the outage, and must not come before the event.
+			}
+		}
 		var got Reason
-		setup{config: Config{Listener: func(e Event) { got += e.Reason }}}.simulate(t, on("Acquire", c.script), func(f *fake) {
+		setup{config: Config{Listener: func(e Event) { got += e.Reason }}}.simulate(t, script, func(f *fake) {
 			ctx, cancel := context.WithTimeout(f.Context(), c.deadline)
 			defer cancel()
 			f.Hold(ctx, "r", f.mustNotRun, WithWait(2*time.Second))
 		})
-		equal(t, got, c.want)
+		if got != c.want {
+			t.Errorf("case %d: got %q, want %q", n, got, c.want)
+		}
 	}
 }
 
