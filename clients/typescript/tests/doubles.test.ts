@@ -14,10 +14,10 @@ test("a double can provide the released types, and the client still accepts them
   t.after(() => client.close());
   const handle: LeaseHandle = await client.acquire("a");
   const handles: LeaseGroupHandle = await client.acquireAll(["b", "c"]);
-  const lease: Lease = handle satisfies Acquired<"acquire"> & Acquired<"acquireSlot">;
+  const lease: Lease = handle satisfies Acquired<"acquire"> satisfies Acquired<"acquireSlot">;
   const group: LeaseGroup = handles satisfies Acquired<"acquireAll">;
 
   client.moveAtMost(group satisfies Given<"holdAll">, 60_000);
-  const ticket = await client.detach(lease satisfies Given<"hold"> & Given<"elect">, 60_000);
+  const ticket = await client.detach(lease satisfies Given<"hold"> satisfies Given<"elect">, 60_000);
   assert.equal(await client.releaseTicket(ticket), true);
 });
