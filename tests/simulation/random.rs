@@ -6,6 +6,7 @@ use fencepost_testing::{
     checks::{RunHistory, RunInfo},
     rng::Rng,
     size::short_or_full,
+    workload::client::RunState,
 };
 use tokio::time::{sleep, timeout};
 
@@ -124,6 +125,16 @@ async fn run(mut script: Script) {
     watches::judge_lost_histories(&history);
     judge::apply_all_checks(&history);
     judge::apply_protocol_checks(&script, &history, healthy);
+    report_clients(&state);
+    if scenario.member_change.is_some() {
+        script.check_members().await;
+    }
+    if scenario.loses_all_disks && !log::has_failed() {
+        lose_all_disks(&mut script).await;
+    }
+}
+
+fn report_clients(state: &RunState) {
     state
         .contradictions
         .lock()
@@ -136,12 +147,6 @@ async fn run(mut script: Script) {
         ("leases that the library lost", &state.lost_leases),
     ] {
         log::count(situation, times.load(Ordering::Relaxed));
-    }
-    if scenario.member_change.is_some() {
-        script.check_members().await;
-    }
-    if scenario.loses_all_disks && !log::has_failed() {
-        lose_all_disks(&mut script).await;
     }
 }
 
