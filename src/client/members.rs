@@ -8,7 +8,7 @@
 //! An endpoint is *outdated* if no member advertises it, and it has not answered as a present member, as an alias or a proxy
 //! does. The router avoids such endpoints.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +43,8 @@ pub(crate) struct MemberLists {
     members: Vec<Member>,
     /// The endpoints whose last answer came from a node that advertises another address, with the id of that node.
     aliases: BTreeMap<Address, u64>,
+    /// The endpoints that have ever answered for this cluster, or that a member has advertised.
+    confirmed: BTreeSet<Address>,
     /// An endpoint has answered as the member that advertises it, so there is no proxy or translated port.
     is_direct: bool,
     has_warned: bool,
@@ -66,6 +68,14 @@ impl MemberLists {
         self.applied_index = None;
         self.members.clear();
         self.aliases.clear();
+        self.confirmed.clear();
+    }
+
+    /// Returns whether the endpoint has led to this cluster, and is outdated now. Any server may have its address by now.
+    /// At an endpoint that has never led here, another cluster is a mistake in the settings.
+    pub(crate) fn has_left(&self, endpoint: &Address) -> bool {
+        self.confirmed.contains(endpoint)
+            && !self.outdated(std::slice::from_ref(endpoint)).is_empty()
     }
 
     /// Records that the node `node_id` has sent the list `members` through `endpoint`.
@@ -118,6 +128,12 @@ impl Shared {
         if endpoints.contains(address) {
             lists.record_sender(address, header.node_id, &status.members);
         }
+        let leads_here = |it: &&Address| {
+            *it == address || status.members.iter().any(|member| advertises(member, it))
+        };
+        lists
+            .confirmed
+            .extend(endpoints.iter().filter(leads_here).cloned());
         let is_current =
             header.why_no_part.is_empty() && lists.applied_index <= Some(status.applied_index);
         if is_current {

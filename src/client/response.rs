@@ -36,6 +36,7 @@ impl Shared {
             router,
             cluster,
             conflict,
+            member_lists,
             ..
         } = &mut *view;
         // The process may remember an address from the time when the name stood for another cluster.
@@ -80,9 +81,7 @@ impl Shared {
                 }
             }
             // Another cluster may have taken over an old IP address of the name, or the address of a member that has left.
-            HeaderError::OtherCluster(_)
-                if is_misdirected || router.outdated().contains(&address) =>
-            {
+            HeaderError::OtherCluster(_) if is_misdirected || member_lists.has_left(&address) => {
                 router.skip(&address, now);
                 other_cluster(NextStep::TryNextNode)
             }
@@ -147,10 +146,10 @@ impl Shared {
     ) -> AttemptError {
         self.connections.reread_refused_token(status, sent).await;
         let mut error = self.read_status(status, address, sent, now);
-        let router = &mut self.view().router;
-        // Any server may have this address by now, and a refusal has no header that would show it.
-        if matches!(error.next, NextStep::Fail(_)) && router.outdated().contains(address) {
-            router.skip(address, now);
+        let mut view = self.view();
+        // A refusal has no header that would show whether a stranger has sent it.
+        if matches!(error.next, NextStep::Fail(_)) && view.member_lists.has_left(address) {
+            view.router.skip(address, now);
             error.next = NextStep::TryNextNode;
         }
         error
