@@ -19,23 +19,12 @@ use crate::fencepost;
 /// A port that is bound to 127.0.0.1 does not accept connections here.
 const OUTSIDE: &str = "127.0.0.2";
 
-/// The default ports stay free, because commands without `--endpoints` call them.
-fn first_port() -> u16 {
-    let is_free = |first: &u16| {
-        let mut ports = [0, 100, 200]
-            .into_iter()
-            .flat_map(|at| first + at..first + at + 3);
-        ports.all(ports::is_free)
-    };
-    (9_400..9_500).find(is_free).unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_mapped_port_serves_all_callers_and_the_others_stay_closed() {
     let (directory, port) = (scratch::in_memory(), ports::free());
     let mut command = binary::fencepost(&["dev", "--listen", &format!("0.0.0.0:{port}"), "--dir"]);
     command.arg(directory.path());
-    let mut dev = Running::start(command.args(["--port", &first_port().to_string()]));
+    let mut dev = Running::start(command.args(["--port", &ports::free_for_dev().to_string()]));
     dev.wait_for("is open to the network");
     dev.wait_for("Node 1 is the leader");
     let mapped = Proxy::start(format!("{OUTSIDE}:{port}"));

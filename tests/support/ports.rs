@@ -3,7 +3,7 @@
 //! - An outgoing connection. So they are below the range that the kernel uses for those.
 //! - Another test. So a process reserves a block of ports, and returns each of them once.
 //! - A child process that another thread is starting. It has copies of all sockets until it calls `exec`, so a listener can
-//!   outlive its owner. So [`is_free`] does not listen, and a test that has closed a listener calls [`wait_until_free`].
+//!   outlive its owner. So `is_free` does not listen, and a test that has closed a listener calls [`wait_until_free`].
 
 use std::{
     net::{Ipv4Addr, SocketAddr, UdpSocket},
@@ -19,14 +19,26 @@ const FIRST: u16 = 20_000;
 const BLOCKS: u16 = 240;
 const BLOCK_PORTS: u16 = 50;
 
+/// `fencepost dev` has a client port, a peer port and an HTTP port for each node, from these offsets on.
+const DEV_OFFSETS: [u16; 3] = [0, 100, 200];
+const DEV_NODES_MAX: u16 = 5;
+/// The first ports of its blocks. Those with the other offsets never belong to another block.
+const DEV_RANGES: [Range<u16>; 3] = [10_000..10_100, 10_300..10_400, 10_600..10_700];
+
+static RESERVED: Mutex<Reserved> = Mutex::new(Reserved::NONE);
+
 /// Returns a port on which nothing listens, and which no other test gets.
 pub fn free() -> u16 {
-    static RESERVED: Mutex<Reserved> = Mutex::new(Reserved::NONE);
     RESERVED.lock().unwrap().take()
 }
 
+/// Returns a value for `fencepost dev --port`. No other test gets the ports that follow from it.
+pub fn free_for_dev() -> u16 {
+    RESERVED.lock().unwrap().take_for_dev()
+}
+
 /// Whether a server could listen on this port of 127.0.0.1.
-pub fn is_free(port: u16) -> bool {
+fn is_free(port: u16) -> bool {
     can_bind((Ipv4Addr::LOCALHOST, port).into())
 }
 
@@ -65,16 +77,35 @@ impl Reserved {
         }
     }
 
+    fn take_for_dev(&mut self) -> u16 {
+        let firsts = DEV_RANGES.into_iter().flatten();
+        let (first, socket) = firsts
+            .step_by(DEV_NODES_MAX.into())
+            .filter_map(reserve)
+            .find(|(first, _)| dev_ports(*first).all(is_free))
+            .expect("a block of ports is free");
+        self.blocks.push(socket);
+        first
+    }
+
     fn add_block(&mut self) {
         // Programs of the previous suite may still call its ports.
         let start = u16::try_from(std::process::id() % u32::from(BLOCKS)).unwrap();
         let (first, socket) = (start..start + BLOCKS)
             .map(|block| FIRST + block % BLOCKS * BLOCK_PORTS)
-            .find_map(|first| Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?)))
+            .find_map(reserve)
             .expect("a block of ports is free");
         self.blocks.push(socket);
         self.unused = first..first + BLOCK_PORTS;
     }
+}
+
+fn reserve(first: u16) -> Option<(u16, UdpSocket)> {
+    Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?))
+}
+
+fn dev_ports(first: u16) -> impl Iterator<Item = u16> {
+    (first..first + DEV_NODES_MAX).flat_map(|port| DEV_OFFSETS.map(|offset| port + offset))
 }
 
 #[cfg(test)]
@@ -88,6 +119,14 @@ mod tests {
         let (mut one, mut other) = (Reserved::NONE, Reserved::NONE);
         let ports: BTreeSet<_> = (0..120).flat_map(|_| [one.take(), other.take()]).collect();
         assert_eq!(ports.len(), 240);
+    }
+
+    #[test]
+    fn clusters_for_development_share_no_port() {
+        let (mut one, mut other) = (Reserved::NONE, Reserved::NONE);
+        let firsts = (0..11).flat_map(|_| [one.take_for_dev(), other.take_for_dev()]);
+        let ports: BTreeSet<_> = firsts.flat_map(dev_ports).collect();
+        assert_eq!(ports.len(), 22 * 15);
     }
 
     #[tokio::test]

@@ -15,21 +15,6 @@ use rustix::process::Signal;
 /// The start of the last line, which is printed when everything is ready.
 pub(crate) const READY: &str = "Ctrl-C";
 
-/// Finds a first port whose range is free, below the ports of outgoing connections. `salt` separates the
-/// tests of one run.
-pub(crate) fn port(salt: u16) -> u16 {
-    let start = u16::try_from(std::process::id() % 250).unwrap();
-    let free = |first: &u16| {
-        let ports = [0, 100, 200].map(|stride| first + stride);
-        let mut all = ports.iter().flat_map(|port| *port..*port + 5);
-        all.all(ports::is_free)
-    };
-    (0..250)
-        .map(|step| 10_000 + salt * 1_000 + (start + step) % 250 * 2)
-        .find(free)
-        .unwrap()
-}
-
 fn dev(directory: &Path, arguments: &[&str]) -> Running {
     let directory = directory.to_str().unwrap();
     let arguments = [&["dev", "--dir", directory], arguments].concat();
@@ -53,7 +38,7 @@ async fn acquire(port: u16, holder: &str) -> AcquireOutcome {
 
 #[tokio::test]
 async fn a_restart_continues_with_the_data() {
-    let (directory, port) = (scratch::in_memory(), port(1));
+    let (directory, port) = (scratch::in_memory(), ports::free_for_dev());
     let text = port.to_string();
     let mut first = dev(directory.path(), &["--port", &text]);
     first.wait_for(READY);
@@ -79,7 +64,7 @@ async fn a_restart_continues_with_the_data() {
 
 #[test]
 fn the_printed_commands_work() {
-    let (directory, port) = (scratch::in_memory(), port(4));
+    let (directory, port) = (scratch::in_memory(), ports::free_for_dev());
     let mut dev = dev(directory.path(), &["--port", &port.to_string()]);
     dev.wait_for(READY);
     let printed = dev.printed();
@@ -115,7 +100,12 @@ fn the_printed_commands_work() {
 
 #[test]
 fn an_installed_program_is_called_by_its_name() {
-    let mut command = fencepost(&["dev", "--ephemeral", "--port", &port(8).to_string()]);
+    let mut command = fencepost(&[
+        "dev",
+        "--ephemeral",
+        "--port",
+        &ports::free_for_dev().to_string(),
+    ]);
     command.env("PATH", Path::new(binary::path()).parent().unwrap());
     let mut dev = Running::start(&mut command);
     dev.wait_for(READY);
@@ -127,7 +117,7 @@ fn an_installed_program_is_called_by_its_name() {
 
 #[test]
 fn a_secured_cluster_knows_its_callers() {
-    let (directory, port) = (scratch::in_memory(), port(5));
+    let (directory, port) = (scratch::in_memory(), ports::free_for_dev());
     let mut dev = dev(directory.path(), &["--tls", "--port", &port.to_string()]);
     dev.wait_for(READY);
     let printed = dev.printed();
@@ -160,7 +150,7 @@ fn a_secured_cluster_knows_its_callers() {
 
 #[test]
 fn options_that_contradict_the_directory_are_refused_with_advice() {
-    let (directory, port) = (scratch::in_memory(), port(2));
+    let (directory, port) = (scratch::in_memory(), ports::free_for_dev());
     let text = port.to_string();
     let mut one = dev(directory.path(), &["--nodes", "1", "--port", &text]);
     one.wait_for(READY);
@@ -191,7 +181,7 @@ fn options_that_contradict_the_directory_are_refused_with_advice() {
 #[tokio::test]
 async fn an_ephemeral_cluster_deletes_its_files() {
     let temporary = scratch::in_memory();
-    let text = port(3).to_string();
+    let text = ports::free_for_dev().to_string();
     let mut command = fencepost(&["dev", "--ephemeral", "--nodes", "1", "--port", &text]);
     let mut dev = Running::start(command.env("TMPDIR", temporary.path()));
     dev.wait_for(READY);

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use fencepost_testing::{binary, databases, markdown::blocks, running::Running, scratch};
+use fencepost_testing::{binary, databases, markdown::blocks, ports, running::Running, scratch};
 
 use crate::{dev, finish};
 
@@ -17,7 +17,8 @@ const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 const TOKEN_DIGITS: usize = 16;
 
 /// Runs the `fencepost dev` of the page on free ports. Returns it, and the `export` that it tells the reader to run.
-fn start_cluster(page: &str, directory: &Path, port: u16) -> (Running, String) {
+fn start_cluster(page: &str, directory: &Path) -> (Running, String) {
+    let port = ports::free_for_dev();
     let mut code = page.split('`');
     let command = code.find(|code| code.starts_with("fencepost dev")).unwrap();
     // The test kills the cluster, which then leaves its temporary data behind.
@@ -44,9 +45,9 @@ fn normalize(session: &str) -> Vec<String> {
 }
 
 /// Types the commands of a page into one shell, and compares the output.
-async fn follow(page: &str, port: u16, variables: &[(&str, &str)]) {
+async fn follow(page: &str, variables: &[(&str, &str)]) {
     let directory = scratch::in_memory();
-    let (_cluster, export) = start_cluster(page, directory.path(), port);
+    let (_cluster, export) = start_cluster(page, directory.path());
 
     let mut shown = String::new();
     for (head, text) in blocks(page) {
@@ -76,18 +77,18 @@ async fn follow(page: &str, port: u16, variables: &[(&str, &str)]) {
 
 #[tokio::test]
 async fn the_readme_prints_what_it_shows() {
-    follow(README, dev::port(8), &[]).await;
+    follow(README, &[]).await;
 }
 
 #[tokio::test]
 async fn the_guard_for_files_prints_what_its_page_shows() {
-    follow(FILES, dev::port(6), &[]).await;
+    follow(FILES, &[]).await;
 }
 
 #[tokio::test]
 async fn the_tutorial_prints_what_the_page_shows() {
     let url = databases::postgres().fresh("tutorial").await;
-    follow(TUTORIAL, dev::port(7), &[("DB", &url)]).await;
+    follow(TUTORIAL, &[("DB", &url)]).await;
 }
 
 #[test]

@@ -29,6 +29,7 @@ use fencepost_server::{
     store::{InstanceId, MemoryDisk, MemoryStore},
 };
 use fencepost_testing::{
+    ports,
     process::raise_open_files_limit,
     waiting::{TIMEOUT, eventually, wait_until},
 };
@@ -207,7 +208,8 @@ impl NodeSetup {
             open_calls: Arc::clone(&echo) as Arc<dyn OpenCallsHandler>,
         };
         let starting = runtime.spawn(async move {
-            let listener = bind(address).await;
+            ports::wait_until_free(address).await;
+            let listener = TcpListener::bind(address).await.unwrap();
             let node = RaftNode::start(config, Arc::new(store), Vec::new(), handlers).await?;
             let serving = node.clone();
             tokio::spawn(async move { serving.serve_peers(listener).await });
@@ -226,18 +228,6 @@ impl NodeSetup {
                 Err(error)
             }
         }
-    }
-}
-
-/// Binds a port, which may still be in use for a moment after its node was killed.
-async fn bind(address: SocketAddr) -> TcpListener {
-    let end = Instant::now() + TIMEOUT;
-    loop {
-        match TcpListener::bind(address).await {
-            Ok(listener) => return listener,
-            Err(error) => assert!(Instant::now() < end, "{address}: {error}"),
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

@@ -78,11 +78,7 @@ struct DevCluster {
 
 impl DevCluster {
     fn start() -> Self {
-        // The peer port and the HTTP port follow from the client port.
-        let mut candidates = std::iter::repeat_with(ports::free);
-        let port = candidates
-            .find(|port| ports::is_free(port + 100) && ports::is_free(port + 200))
-            .unwrap();
+        let port = ports::free_for_dev();
         let dir = scratch::in_memory();
         let mut command = fencepost(&["dev", "--nodes=1", &format!("--port={port}")]);
         let mut process = Running::start(command.current_dir(&dir));
