@@ -7,8 +7,6 @@ step_clients() {
 
 # Needs what the step `clients` has built. Variants of `failed_nodes` and `one_name_for_all_nodes` run only for Rust.
 step_conformance() {
-    # A new JVM must read two responses within 200 ms. On a slow machine, it cannot beside the other cases.
-    local alone=languages::java::two_clusters
     local language later=(
         languages::wrong:: ::unused_members ::member_with_a_wrong_certificate
         ::python_async::{all_nodes_down,scheduled_jobs,tls_and_access}
@@ -16,8 +14,7 @@ step_conformance() {
     for language in "${languages[@]}"; do
         later+=("::$language::"{many_leases_on_five_nodes,one_name_with_tls,unreliable_lookups})
     done
-    suite_tests system-cluster "$conformance_tests" "$stack_tests" "${later[@]/#/--skip=}" --skip "$alone"
-    suite_tests system-cluster "$alone"
+    suite_tests system-cluster "$conformance_tests" "$stack_tests" "${later[@]/#/--skip=}"
 }
 
 step_conformance_full() {

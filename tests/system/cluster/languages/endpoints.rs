@@ -7,7 +7,7 @@ use super::{
     driver::Driver,
     failover::{Fault, inject},
     fixture::Fixture,
-    language::{Language, reserve_core},
+    language::{JAVA, Language, reserve_core},
     trials::meets_deadline,
 };
 
@@ -27,7 +27,11 @@ pub(super) async fn one_endpoint(language: Language) {
 
 /// A client acquires nothing if its endpoints belong to two clusters. It gives the second one only 200 ms to answer.
 pub(super) async fn two_clusters(language: Language) {
-    let mut nodes = Cluster::new(2).await;
+    // On a slow machine, a new JVM cannot read two responses in this time beside other cases.
+    let mut nodes = match language.name == JAVA.name {
+        true => Cluster::new_exclusive(2).await,
+        false => Cluster::new(2).await,
+    };
     for node in [1, 2] {
         let mut arguments = nodes.initial_member_args(node);
         // The value of `--peers`.
