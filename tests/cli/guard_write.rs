@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::guarded_file::{GuardedFile, MARK};
+use crate::guarded_file::{GuardedFile, LOCK, MARK};
 
 async fn old_file() -> (TempDir, GuardedFile) {
     let directory = scratch::in_memory();
@@ -198,6 +198,20 @@ async fn a_signal_leaves_the_file_even_if_the_command_then_succeeds() {
         assert_eq!(writer.end().code(), Some(code), "{command}");
         file.assert_only("old\n");
     }
+}
+
+#[tokio::test]
+async fn a_signal_ends_the_wait_for_a_locked_file() {
+    let (directory, file) = old_file().await;
+    let kills_later =
+        "(while kill -0 $$; do sleep 0.1; done; sleep 0.1; kill $PPID) >/dev/null 2>&1 &";
+    let script = format!("exec $WRITE report -- sh -c 'echo paused >&2; read _; {kills_later}'");
+    let mut writer = paused(&file, 6, &script);
+    let lock = fs::File::open(directory.path().join(LOCK)).unwrap();
+    lock.lock().unwrap();
+    writer.type_in("\n");
+    assert_eq!(writer.end().code(), Some(143));
+    assert_eq!(file.content(), "old\n");
 }
 
 #[tokio::test]

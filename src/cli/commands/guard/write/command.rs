@@ -29,14 +29,14 @@ const NOTICE: &str = "fencepost: the command has ended; waiting for its backgrou
 /// Succeeds if the command has succeeded, `append` has taken all of its output, and no signal has interrupted it.
 pub(super) async fn run(
     command: &[OsString],
+    signals: &mut StopSignals,
     append: impl FnMut(&[u8]) -> CommandResult,
 ) -> CommandResult {
-    let mut signals = StopSignals::listen()?;
     let mut child = spawn(command)?;
     let mut output = child.stdout.take().expect("the output is piped");
     let result = tokio::select! {
         biased;
-        code = signals.recv() => Err(Failure::new(code, "interrupted, so the file was not written")),
+        code = signals.recv() => Err(interrupted(code)),
         result = collect(&mut child, &mut output, append) => result,
     };
     // The command has an id only until it has ended.
@@ -56,6 +56,10 @@ pub(super) async fn run(
         }
     }
     result
+}
+
+pub(super) fn interrupted(code: u8) -> Failure {
+    Failure::new(code, "interrupted, so the file was not written")
 }
 
 fn spawn(command: &[OsString]) -> Result<Child, Failure> {

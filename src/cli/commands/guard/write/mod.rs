@@ -11,6 +11,7 @@ use fencepost_core::{guard::Refusal, sequencer::Sequencer};
 use fencepost_guards::file::FileError;
 use fencepost_guards::file::plain::{ReplaceError, Replacement};
 
+use crate::os::stop_signals::StopSignals;
 use crate::output::exit::{
     self, Failure, REFUSED, UNAVAILABLE, UNEXPECTED, UNKNOWN_OUTCOME, USAGE,
 };
@@ -51,8 +52,14 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
         let begun = Replacement::begin(&args.file, &sequencer).await;
         let mut replacement = begun.map_err(explain)?;
         let append = |bytes: &[u8]| replacement.append(bytes).map_err(explain);
-        command::run(&args.command, append).await?;
-        replacement.commit().await.map_err(explain)
+        let mut signals = StopSignals::listen()?;
+        command::run(&args.command, &mut signals, append).await?;
+        // A commit waits only for the file's lock, before it replaces anything.
+        tokio::select! {
+            biased;
+            code = signals.recv() => Err(command::interrupted(code)),
+            committed = replacement.commit() => committed.map_err(explain),
+        }
     })
 }
 
