@@ -1,6 +1,7 @@
 //! The options that select a cluster and the output format, and how commands without a cluster hide them.
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::{Args as _, builder::Str};
@@ -110,8 +111,9 @@ fn parse_follow_members(text: &str) -> Result<bool, &'static str> {
 /// Shadows the connection options in a command that needs no cluster. They disappear from its help, and using
 /// one is a usage error.
 pub(crate) fn hide(mut command: clap::Command) -> clap::Command {
-    let options = Options::augment_args(clap::Command::default());
-    for option in options.get_arguments() {
+    static OPTIONS: LazyLock<clap::Command> =
+        LazyLock::new(|| Options::augment_args(clap::Command::default()));
+    for option in OPTIONS.get_arguments() {
         let name = option.get_id();
         if command.get_arguments().any(|arg| arg.get_id() == name) {
             continue;
