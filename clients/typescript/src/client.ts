@@ -16,7 +16,7 @@ import { startHandle, type StartedHold, type LeaseGroupHandle, type LeaseHandle 
 import { HOLDER_START_CHARS, Hold, type HoldTimes, type Session } from "./hold.js";
 import { changes, follow, type CurrentHolder } from "./holders.js";
 import { withJson } from "./json.js";
-import type { HeldLease, Lease } from "./lease.js";
+import { DETACH, MOVE_AT_MOST, type HeldLease, type Lease } from "./lease.js";
 import { AdmitCall } from "./register.js";
 import { Renewer } from "./renewer.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
@@ -177,7 +177,7 @@ export class Client {
    * call, and does not shorten a minimum hold. Throws a `LeaseLostError` if the lock is lost.
    */
   moveAtMost(lease: Lease | LeaseGroup, atMostMs: number): void {
-    methodOf(lease, "moveAtMost", "must be a lease or a group from a client")(atMostMs);
+    methodOf(lease, MOVE_AT_MOST, "must be a lease or a group from a client")(atMostMs);
   }
 
   /**
@@ -188,7 +188,7 @@ export class Client {
    * cancelled, there is no ticket, and the lock is released. The lease's own `signal` does not cancel it.
    */
   async detach(lease: Lease, keepMs: number, options: CallOptions = {}): Promise<string> {
-    return methodOf(lease, "detach", "must be a single lease from a client")(keepMs, options);
+    return methodOf(lease, DETACH, "must be a single lease from a client")(keepMs, options);
   }
 
   /**
@@ -409,8 +409,8 @@ async function runWork<T, H extends Held>(
   return result;
 }
 
-function methodOf<K extends "detach" | "moveAtMost">(held: unknown, name: K, rule: string): HeldLease[K] {
-  const method = (held as HeldLease | undefined)?.[name];
+function methodOf<K extends typeof DETACH | typeof MOVE_AT_MOST>(held: unknown, key: K, rule: string): HeldLease[K] {
+  const method = (held as HeldLease | undefined)?.[key];
   if (typeof method !== "function") throw new InvalidArgumentError("lease", rule);
   return method;
 }

@@ -4,7 +4,7 @@ import { nowMs, onAbort } from "./clock.js";
 import { InvalidArgumentError } from "./errors.js";
 import { lostBeforeUse, type Hold } from "./hold.js";
 import { withJson } from "./json.js";
-import type { Grant, Lease } from "./lease.js";
+import { MOVE_AT_MOST, type Grant, type Lease } from "./lease.js";
 import { validName } from "./validate.js";
 
 const RESOURCES_MAX = 64;
@@ -23,8 +23,8 @@ export interface LeaseGroup {
 
 /** A group as a client provides it. Its leases cannot be detached, because each would be resumed separately. */
 export interface HeldLeaseGroup extends LeaseGroup {
-  /** Like `HeldLease.moveAtMost`, for all locks together. */
-  moveAtMost(atMostMs: number): void;
+  /** Applies to all locks together. */
+  [MOVE_AT_MOST](atMostMs: number): void;
 }
 
 /** Checks the names, removes duplicates, and sorts by UTF-8 bytes as clients in all languages do. */
@@ -74,6 +74,6 @@ export async function acquireAll(
       return lease;
     },
     check: () => leases.forEach((lease) => lease.check()),
-    moveAtMost: (atMostMs) => hold.moveAtMost(atMostMs),
+    [MOVE_AT_MOST]: (atMostMs: number) => hold.moveAtMost(atMostMs),
   });
 }

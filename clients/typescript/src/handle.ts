@@ -4,7 +4,7 @@ import { after } from "./clock.js";
 import { InvalidArgumentError } from "./errors.js";
 import type { LeaseGroup } from "./group.js";
 import { withJson } from "./json.js";
-import type { HeldLease, Lease } from "./lease.js";
+import { DETACH, type HeldLease, type Lease } from "./lease.js";
 import { warn } from "./warning.js";
 
 /** How long a caller may do other things before it awaits a handle that is ready. */
@@ -79,8 +79,8 @@ function toHandle<H extends Lease | LeaseGroup>(hold: StartedHold<H>): H & Relea
       throw error;
     }
   };
-  const detach: HeldLease["detach"] = (keepMs, options) =>
-    (hold.held as HeldLease).detach(keepMs, options).catch((error: unknown) => {
+  const detach: HeldLease[typeof DETACH] = (keepMs, options) =>
+    (hold.held as HeldLease)[DETACH](keepMs, options).catch((error: unknown) => {
       hasThrown ||= !(error instanceof InvalidArgumentError);
       throw error;
     });
@@ -103,6 +103,6 @@ function toHandle<H extends Lease | LeaseGroup>(hold: StartedHold<H>): H & Relea
     check,
     release,
     [key]: dispose,
-    ...("detach" in hold.held && { detach }),
+    ...(DETACH in hold.held && { [DETACH]: detach }),
   }) as unknown as H & Releaser;
 }

@@ -6,7 +6,7 @@ import { after, Instant, nowMs, onAbort } from "./clock.js";
 import { renewForTicket } from "./detach.js";
 import { InvalidArgumentError, NotAcquiredError, type LeaseLostError } from "./errors.js";
 import type { EventQueue, NotAcquiredReason } from "./events.js";
-import type { Grant, HeldLease } from "./lease.js";
+import { DETACH, MOVE_AT_MOST, type Grant, type HeldLease } from "./lease.js";
 import { OutageTimer } from "./outage-timer.js";
 import { randomId } from "./random.js";
 import type { Renewer } from "./renewer.js";
@@ -117,7 +117,7 @@ export class Hold {
   }
 
   toLease(grant: Grant, isInGroup = false): HeldLease {
-    const detach: HeldLease["detach"] = async (keepMs, options = {}) => {
+    const detach: HeldLease[typeof DETACH] = async (keepMs, options = {}) => {
       checkOptions(options, ["signal"]);
       checkSignal(options.signal);
       const ttlMs = validDuration("keepMs", keepMs, TTL_MS_MIN);
@@ -131,7 +131,10 @@ export class Hold {
         );
       return this.#detach(grant, ttlMs, options.signal);
     };
-    return Object.assign(grant.toLease(), { detach, moveAtMost: (atMostMs: number) => this.moveAtMost(atMostMs) });
+    return Object.assign(grant.toLease(), {
+      [DETACH]: detach,
+      [MOVE_AT_MOST]: (atMostMs: number) => this.moveAtMost(atMostMs),
+    });
   }
 
   /** Ends the hold. Its lock is released only if there is no ticket. */

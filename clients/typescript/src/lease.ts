@@ -21,13 +21,17 @@ export interface Lease {
   headers(): Record<string, string>;
 }
 
+// Symbols, so that plain JavaScript does not come to rely on these methods. Two copies of the package share them.
+export const DETACH = Symbol.for("fencepost.detach");
+export const MOVE_AT_MOST = Symbol.for("fencepost.moveAtMost");
+
 /**
  * A lease with the parts behind `Client.detach` and `Client.moveAtMost`. No public signature may name it: programs
  * implement `Lease` in their test doubles, which must keep compiling.
  */
 export interface HeldLease extends Lease {
-  detach(keepMs: number, options?: { signal?: AbortSignal | undefined }): Promise<string>;
-  moveAtMost(atMostMs: number): void;
+  [DETACH](keepMs: number, options?: { signal?: AbortSignal | undefined }): Promise<string>;
+  [MOVE_AT_MOST](atMostMs: number): void;
 }
 
 /** Identifies a grant in Renew and Release. It has no TTL: a delayed renewal that sets one could shorten the lease. */

@@ -21,3 +21,12 @@ test("a double can provide the released types, and the client still accepts them
   const ticket = await client.detach(lease satisfies Given<"hold"> satisfies Given<"elect">, 60_000);
   assert.equal(await client.releaseTicket(ticket), true);
 });
+
+test("at run time, a handle has no method that its type lacks", async (t) => {
+  const client = MemoryCluster.isolated().client();
+  t.after(() => client.close());
+  const methods = (held: object) => Object.keys(held).filter((name) => typeof Reflect.get(held, name) === "function");
+
+  assert.deepEqual(methods(await client.acquire("a")).sort(), ["check", "headers", "release"]);
+  assert.deepEqual(methods(await client.acquireAll(["b", "c"])).sort(), ["check", "lease", "release"]);
+});
