@@ -22,6 +22,8 @@ fn the_installed_manual_is_complete_and_has_no_dead_link() {
         }
     }
     assert!(installed.has("examples/guarded_write.rs"));
+    assert!(installed.has("clients/go/example_test.go"));
+    assert!(installed.has("tests/server/examples.rs"));
     for file in repository.files_in(&["examples/http/", "deploy/proxies/"], "") {
         assert_eq!(installed.text(&file.path), file.text, "{}", file.path);
     }
