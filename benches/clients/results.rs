@@ -2,10 +2,11 @@
 
 use std::thread;
 
+use fencepost_testing::nodes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    common::{machine::processor, summary::Summary},
+    common::{machine::processor, program, summary::Summary},
     contenders::{Case, Contender, Language},
 };
 
@@ -13,6 +14,8 @@ use crate::{
 pub(crate) struct Results {
     pub(crate) cores: usize,
     pub(crate) processor: String,
+    /// The version and the commit of the nodes.
+    pub(crate) program: String,
     /// The other systems, each with its version.
     #[serde(default)]
     pub(crate) versions: Vec<String>,
@@ -48,6 +51,7 @@ impl Results {
         Self {
             cores: thread::available_parallelism().unwrap().get(),
             processor: processor().unwrap_or_default(),
+            program: program::version(nodes::default_binary()).unwrap(),
             versions: Vec::new(),
             turns: Vec::new(),
             failovers: Vec::new(),

@@ -57,11 +57,11 @@ fn hand_overs_by_ttl(results: &Results) -> String {
     format_table("hand-overs per second", &cases, rows)
 }
 
-/// Names the machine and the other systems.
+/// Names the machine and the systems.
 fn setup(results: &Results) -> String {
     let mut text = format!(
-        "The machine has {} cores ({}).",
-        results.cores, results.processor
+        "The machine has {} cores ({}), and the nodes run {}.",
+        results.cores, results.processor, results.program
     );
     if !results.versions.is_empty() {
         text += &format!(

@@ -4,6 +4,7 @@ pub(crate) mod etcd;
 pub(crate) mod machine;
 pub(crate) mod markdown;
 pub(crate) mod number;
+pub(crate) mod program;
 pub(crate) mod summary;
 pub(crate) mod zookeeper;
 

@@ -191,7 +191,7 @@ class Fencepost(CommandLineCluster):
         programs.go_load()
 
     def version(self) -> str:
-        return output_of(programs.fencepost(), "--version").split()[1]
+        return output_of(programs.fencepost(), "--version").strip().removeprefix("fencepost ")
 
     def hold_command(self) -> list[str]:
         return [*self._command("hold"), "command", "--wait=1m", "--", "true"]

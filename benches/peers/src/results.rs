@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{machine::processor, number::number, summary::Summary};
+use crate::common::{machine::processor, number::number, program, summary::Summary};
 
 /// A system, or one of the ways to call it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
@@ -146,6 +146,8 @@ struct Measurement {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Results {
+    /// The version and the commit of fencepost.
+    pub program: String,
     /// The measured systems with their versions. Those from this repository have none.
     pub versions: BTreeMap<Peer, String>,
     measurements: Vec<Measurement>,
@@ -160,8 +162,9 @@ pub struct Results {
 }
 
 impl Results {
-    pub fn new(versions: BTreeMap<Peer, String>) -> Result<Self> {
+    pub fn new(fencepost: &Path, versions: BTreeMap<Peer, String>) -> Result<Self> {
         Ok(Self {
+            program: program::version(fencepost)?,
             versions,
             measurements: Vec::new(),
             cores: std::thread::available_parallelism()?.get(),

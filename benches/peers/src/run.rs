@@ -53,7 +53,7 @@ pub async fn run(args: &Args) -> Result<Results> {
         duration: args.duration,
     };
     warm_up(&systems, &args.clients, args.duration).await?;
-    let mut results = Results::new(versions(&systems).await?)?;
+    let mut results = Results::new(&args.fencepost, versions(&systems).await?)?;
     for round in 0..args.rounds {
         let syncs = disk_syncs_per_second(&data)?;
         eprintln!(

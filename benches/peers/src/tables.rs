@@ -30,9 +30,10 @@ pub fn write(results: &Results) -> String {
 
     if let Some(syncs) = Summary::of(results.disk_syncs_per_second.clone()) {
         text += &format!(
-            "\nThe machine has {} cores ({}). One writer appends and syncs 4 KiB {} times per second.\n",
+            "\nThe machine has {} cores ({}), and the nodes run {}. One writer appends and syncs 4 KiB {} times per second.\n",
             results.cores,
             results.processor,
+            results.program,
             syncs.with_range()
         );
     }
