@@ -10,6 +10,8 @@ readonly old_commits=(
     20b765dd22bc84224e11e5e1b40ffb2cfccf5d6e
     ab78fd52a86da358993a9e6022b5db5d1a24f163
 )
+# The builds of these releases share most dependencies, if none of them is optimized.
+readonly old_target="$tools/old-target"
 readonly rolling_upgrade_test=${upgrade_tests}a_rolling_upgrade
 
 step_chart() {
@@ -137,6 +139,7 @@ step_upgrade() {
         # The other tests are about calls that only the oldest release lacks.
         tests="$rolling_upgrade_test"
     done
+    rm -rf "$old_target"
 }
 
 build_old_commit() {
@@ -147,8 +150,10 @@ build_old_commit() {
     }
     rm -rf "$tree"
     mkdir -p "$tree"
-    git archive "$old_commit" | tar -x -C "$tree"
-    (cd "$tree" && cargo build --locked --bin fencepost --target-dir target)
-    mv "$tree/target/debug/fencepost" "$binary"
+    # With the time of the commit, Cargo would take the files for those of the release that it has built before.
+    git archive "$old_commit" | tar -x --touch -C "$tree"
+    (cd "$tree" && cargo build --locked --bin fencepost --target-dir "$old_target" --config profile.dev.opt-level=0)
+    cp "$old_target/debug/fencepost" "$binary.new"
+    mv "$binary.new" "$binary"
     rm -rf "$tree"
 }
