@@ -248,6 +248,8 @@ func TestCallerThatKeepsLosingRacesQueues(t *testing.T) {
 		f.wantError(f.HoldSlot(f.Context(), "s", 64, noWork, WithWait(time.Minute)), nil)
 		tried := strings.Fields(f.resources("Acquire"))
 		equal(f, tried[0], "s/slots/0")
+		// Three random slots are all the lowest one in 1 of 262,144 runs.
+		equal(f, strings.Join(tried[1:arrivalTries], " ") == "s/slots/0 s/slots/0 s/slots/0", false)
 		equal(f, strings.Join(tried[arrivalTries:], " "), "s/slots/queue s/slots/0")
 	})
 }

@@ -185,6 +185,8 @@ def test_caller_that_keeps_losing_races_queues(cluster: FakeCluster, client: Cli
     with client.hold_slot("s", 64, wait=PATIENCE):
         tried = cluster.resources("Acquire")
     assert (tried[0], tried[4:]) == ("s/slots/0", [QUEUE, "s/slots/0"])
+    # Three random slots are all the lowest one in 1 of 262,144 runs.
+    assert tried[1:4] != ["s/slots/0"] * 3
 
 
 def test_list_outlasts_the_timeout_during_a_wait(cluster: FakeCluster) -> None:

@@ -49,6 +49,8 @@ test("a caller that keeps losing races queues", async (t) => {
   await client.holdSlot("s", 64, WAIT, resourceOf);
   const tried = resourcesOf(acquire);
   assert.deepEqual([tried[0], ...tried.slice(4)], ["s/slots/0", QUEUE, "s/slots/0"]);
+  // Three random slots are all the lowest one in 1 of 262,144 runs.
+  assert.ok(tried.slice(1, 4).some((slot) => slot !== "s/slots/0"));
 });
 
 test("the first waiter polls, and survives the loss of the queue lock", async (t) => {

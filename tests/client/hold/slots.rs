@@ -46,6 +46,8 @@ async fn a_caller_that_keeps_losing_races_queues() {
     let tried = node.acquires().into_iter().map(|sent| sent.resource);
     let tried: Vec<_> = tried.collect();
     assert_eq!(tried[0], "pool/slots/0");
+    // Three random slots are all the lowest one in 1 of 262,144 runs.
+    assert_ne!(tried[1..4], ["pool/slots/0"; 3]);
     assert_eq!(tried[4..], ["pool/slots/queue", "pool/slots/0"]);
 }
 

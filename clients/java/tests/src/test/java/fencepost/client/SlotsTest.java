@@ -240,6 +240,8 @@ class SlotsTest {
     var tried =
         cluster.requests(AcquireRequest.class).stream().map(AcquireRequest::getResource).toList();
     assertEquals("s/slots/0", tried.get(0));
+    // Three random slots are all the lowest one in 1 of 262,144 runs.
+    assertFalse(tried.subList(1, 4).stream().allMatch("s/slots/0"::equals));
     assertEquals(List.of(QUEUE, "s/slots/0"), tried.subList(4, tried.size()));
   }
 
