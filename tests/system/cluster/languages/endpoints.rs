@@ -8,6 +8,7 @@ use super::{
     failover::{Fault, inject},
     fixture::Fixture,
     language::{JAVA, Language, reserve_core},
+    programs,
     trials::meets_deadline,
 };
 
@@ -28,7 +29,8 @@ pub(super) async fn one_endpoint(language: Language) {
 /// A client acquires nothing if its endpoints belong to two clusters. It gives the second one only 200 ms to answer.
 pub(super) async fn two_clusters(language: Language) {
     // On a slow machine, a new JVM cannot read two responses in this time beside other cases.
-    let mut nodes = match language.name == JAVA.name {
+    let runs_alone = language.name == JAVA.name;
+    let mut nodes = match runs_alone {
         true => Cluster::new_exclusive(2).await,
         false => Cluster::new(2).await,
     };
@@ -40,6 +42,11 @@ pub(super) async fn two_clusters(language: Language) {
         nodes.wait_for_grant(node, "formed").await;
     }
     let _core = reserve_core().await;
+    // Some cases have no cluster.
+    let _rest = match runs_alone {
+        true => Some((reserve_core().await, programs::TURN.lock().await)),
+        false => None,
+    };
     meets_deadline("two clusters", async || {
         let driver = Driver::start(&mut language.command(&nodes.endpoints())).await;
         let resource = unique("ambiguous");

@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use super::language::Language;
 
 /// These programs keep a core busy for seconds, so they take turns.
-static TURN: Mutex<()> = Mutex::const_new(());
+pub(super) static TURN: Mutex<()> = Mutex::const_new(());
 
 pub(super) async fn example(language: Language) {
     let mut example = client_program(language.name, "example");
