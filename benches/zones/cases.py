@@ -108,7 +108,7 @@ def slots(run: Run, cluster: Cluster) -> None:
     unit = run.lay_out(run.round_trip_ms, run.round_trip_ms)
     free = Load(80 * unit, 5 * unit, slots=2, pause_ms=unit, work_ms=unit / 4)
     # The work takes much longer than a hand-over, so that waiters find all slots taken.
-    full = replace(free, duration_ms=160 * unit, holders=12, resources=3, work_ms=40 * unit)
+    full = replace(free, duration_ms=800 * unit, holders=12, resources=3, work_ms=40 * unit)
     for row, case, times_of in (
         ("a free slot", free, History.acquire_times),
         ("hand-over of a slot after a long job", full, History.hand_over_times),
@@ -117,7 +117,7 @@ def slots(run: Run, cluster: Cluster) -> None:
             _add_round_trips(run, row, column, times_of(history), unit)
     # Here the queue limits the rate, and not the slots. So no grant follows one certain release.
     row = "hand-over of a slot with short jobs, in round trips between grants"
-    short = replace(free, duration_ms=120 * unit, lead_in_ms=20 * unit, holders=12, slots=4)
+    short = replace(free, duration_ms=800 * unit, lead_in_ms=20 * unit, holders=12, slots=4)
     for column, history in _with_each_ttl(run, cluster, row, short):
         run.report.add(row, column, f"**{number(1000 / history.jobs_per_second() / unit)}**")
 
