@@ -15,6 +15,7 @@ pub(crate) struct Results {
     pub(crate) cores: usize,
     pub(crate) processor: String,
     /// The version and the commit of the nodes.
+    #[serde(default)]
     pub(crate) program: String,
     /// The other systems, each with its version.
     #[serde(default)]

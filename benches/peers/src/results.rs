@@ -147,6 +147,7 @@ struct Measurement {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Results {
     /// The version and the commit of fencepost.
+    #[serde(default)]
     pub program: String,
     /// The measured systems with their versions. Those from this repository have none.
     pub versions: BTreeMap<Peer, String>,
