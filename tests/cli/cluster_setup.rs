@@ -262,7 +262,7 @@ async fn mistakes_with_the_directory_are_named() {
         (bundle("rm ?.test*.pem"), 0, "new        ./a.test.tar"),
         (bundle(": >nodes.toml"), 2, "nodes.toml lists no node"),
         (
-            bundle("rm $(grep -v '#' .gitignore)"),
+            bundle("rm -f $(grep -v '#' .gitignore)"),
             2,
             "A clone from Git has no keys",
         ),
@@ -296,6 +296,8 @@ async fn git_ignores_each_secret() {
     let files = files(parent.path());
     let patterns = files[".gitignore"].lines();
     let ends = Vec::from_iter(patterns.filter_map(|line| line.strip_prefix('*')));
+    // docs/locks-over-http.md puts an access token into such a file.
+    assert!(ends.contains(&".header"));
     for (name, text) in &files {
         let is_secret = text.contains("PRIVATE KEY") || text.contains(files["app.token"].trim());
         let is_ignored = ends.iter().any(|end| name.ends_with(end));

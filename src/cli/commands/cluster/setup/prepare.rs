@@ -24,7 +24,7 @@ const CA_DAYS: i64 = 3650;
 
 /// For a directory within a repository. A bundle has the key of its node.
 const GITIGNORE: &str = "# Secrets, and files with the paths of one machine. Share and back up the keys in another way.\n\
-    *-key.pem\n*.token\n*.tar\n*.env\n";
+    *-key.pem\n*.token\n*.header\n*.tar\n*.env\n";
 
 const MISSING_KEY: &str =
     "A clone from Git has no keys: copy them from the original directory, or from its backup.";
