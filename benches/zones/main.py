@@ -2,7 +2,7 @@
 
 Each zone is a network namespace with one node, and a delay line joins them. Most rows count
 round trips, which depend little on the machine. docs/benchmarks.md describes the method.
-A whole run takes about 6 minutes after the builds; other programs should not run meanwhile.
+A whole run takes about 8 minutes after the builds; other programs should not run meanwhile.
 
 groups of rows:
   locks     a free lock, and the hand-over of one hot lock and of eight, in round trips
