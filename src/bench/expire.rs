@@ -90,6 +90,7 @@ pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<ExpireReport, Ben
     let opened = watch.next().await;
     opened.transpose()?;
 
+    let before_deadlines = UsageSample::take(&settings.metrics).await?;
     let mut due = set_deadlines(settings, fleet, leases).await?;
     let first = due.values().min().copied().unwrap_or_else(|| client.now());
     let last = due.values().max().copied().unwrap_or(first);
@@ -102,9 +103,14 @@ pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<ExpireReport, Ben
         start_background_load(settings, fleet, Operation::Renew, window)?;
     let (acquiring, mut acquirers) =
         start_background_load(settings, fleet, Operation::AcquireRelease, window)?;
-    tokio::time::sleep(first.since(client.now())).await;
-    let before = UsageSample::take(&settings.metrics).await?;
-    let ends = collect_ends(fleet, &mut watch, &mut due, window.end).await?;
+    let sampling = async {
+        tokio::time::sleep(first.since(client.now())).await;
+        UsageSample::take(&settings.metrics).await
+    };
+    let collecting = collect_ends(fleet, &mut watch, &mut due, window.end);
+    let (mut before, ends) = tokio::try_join!(sampling, collecting)?;
+    // Leases already expire while that sample is read.
+    before.count_entries_from(&before_deadlines, "expire");
     renewers.abort_all();
     acquirers.abort_all();
     let time = client.now().since(first);

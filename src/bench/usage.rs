@@ -79,6 +79,14 @@ impl UsageSample {
         Ok(Self::take(metrics).await?.since(self, time))
     }
 
+    /// Makes the usage since this sample include all entries of `command` since the `earlier` one.
+    pub(crate) fn count_entries_from(&mut self, earlier: &Self, command: &str) {
+        for (node, earlier) in self.nodes.iter_mut().zip(&earlier.nodes) {
+            let count = earlier.proposals.get(command).copied().unwrap_or(0);
+            node.proposals.insert(command.to_owned(), count);
+        }
+    }
+
     fn since(self, start: &Self, time: Duration) -> Usage {
         let mut usage = Usage {
             own_cpu_seconds: self.own_cpu - start.own_cpu,

@@ -1,6 +1,8 @@
 //! `fencepost bench`: each scenario runs for a short time and reports its results.
 
-use fencepost_testing::nodes::Cluster;
+use std::time::Duration;
+
+use fencepost_testing::{nodes::Cluster, proxy::Proxy};
 use serde_json::Value;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -185,6 +187,27 @@ async fn expired_leases_are_counted_and_none_is_early() {
         (1..300).contains(&entries),
         "many leases share an entry: {report}"
     );
+}
+
+#[tokio::test]
+async fn slow_metrics_hide_no_entry_of_an_expiry() {
+    let (_turn, cluster) = cluster_for_load().await;
+    let addresses = http_addresses(&cluster);
+    let proxies: Vec<_> = addresses.split(',').map(Proxy::start).collect();
+    proxies[0].set_delay(Duration::from_millis(400));
+    let metrics: Vec<_> = proxies
+        .iter()
+        .map(|proxy| proxy.address().to_string())
+        .collect();
+    let args = format!(
+        "bench expire --leases 1 --streams 1 --ttl 3s --renewers 1 --acquirers 1 --timeout 50s -o json --endpoints {} --metrics {}",
+        cluster.endpoints(),
+        metrics.join(",")
+    );
+    let run = fencepost(&args.split(' ').collect::<Vec<_>>()).await;
+    assert_eq!(run.code, Some(0), "{}", run.stderr);
+    let entries = &run.json()["spent"]["log_entries"];
+    assert!(entries["expire"].as_u64() >= Some(1), "{entries}");
 }
 
 #[tokio::test]
