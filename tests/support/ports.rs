@@ -79,29 +79,30 @@ impl Reserved {
 
     fn take_for_dev(&mut self) -> u16 {
         let firsts = DEV_RANGES.into_iter().flatten();
+        self.reserve(firsts.step_by(DEV_NODES_MAX.into()).collect(), |first| {
+            dev_ports(first).all(is_free)
+        })
+    }
+
+    fn add_block(&mut self) {
+        let firsts = (0..BLOCKS).map(|block| FIRST + block * BLOCK_PORTS);
+        let first = self.reserve(firsts.collect(), |_| true);
+        self.unused = first..first + BLOCK_PORTS;
+    }
+
+    /// Reserves one of the blocks that begin at `firsts`, and returns its first port.
+    fn reserve(&mut self, mut firsts: Vec<u16>, is_usable: impl Fn(u16) -> bool) -> u16 {
+        // Programs of the previous suite may still call its ports.
+        let start = std::process::id() as usize % firsts.len();
+        firsts.rotate_left(start);
         let (first, socket) = firsts
-            .step_by(DEV_NODES_MAX.into())
-            .filter_map(reserve)
-            .find(|(first, _)| dev_ports(*first).all(is_free))
+            .into_iter()
+            .filter_map(|first| Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?)))
+            .find(|(first, _)| is_usable(*first))
             .expect("a block of ports is free");
         self.blocks.push(socket);
         first
     }
-
-    fn add_block(&mut self) {
-        // Programs of the previous suite may still call its ports.
-        let start = u16::try_from(std::process::id() % u32::from(BLOCKS)).unwrap();
-        let (first, socket) = (start..start + BLOCKS)
-            .map(|block| FIRST + block % BLOCKS * BLOCK_PORTS)
-            .find_map(reserve)
-            .expect("a block of ports is free");
-        self.blocks.push(socket);
-        self.unused = first..first + BLOCK_PORTS;
-    }
-}
-
-fn reserve(first: u16) -> Option<(u16, UdpSocket)> {
-    Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?))
 }
 
 fn dev_ports(first: u16) -> impl Iterator<Item = u16> {
