@@ -7,8 +7,7 @@ use super::{
     driver::Driver,
     failover::{Fault, inject},
     fixture::Fixture,
-    language::{JAVA, Language, reserve_core},
-    programs,
+    language::{JAVA, Language, reserve_all_cores, reserve_core},
     trials::meets_deadline,
 };
 
@@ -41,11 +40,9 @@ pub(super) async fn two_clusters(language: Language) {
         nodes.start_with(node, &arguments);
         nodes.wait_for_grant(node, "formed").await;
     }
-    let _core = reserve_core().await;
-    // Some cases have no cluster.
-    let _rest = match runs_alone {
-        true => Some((reserve_core().await, programs::TURN.lock().await)),
-        false => None,
+    let _cores = match runs_alone {
+        true => reserve_all_cores().await,
+        false => vec![reserve_core().await],
     };
     meets_deadline("two clusters", async || {
         let driver = Driver::start(&mut language.command(&nodes.endpoints())).await;

@@ -129,9 +129,25 @@ pub(super) async fn start_warm(command: &mut Command) -> Driver {
     driver
 }
 
+const CORE_COUNT: u32 = 2;
+static CORES: Semaphore = Semaphore::const_new(CORE_COUNT as usize);
+
 /// Limits work that keeps a core busy, such as the start of a JVM, so that it does not starve the other cases. Create
 /// the cluster first: it also waits for a permit.
 pub(crate) async fn reserve_core() -> SemaphorePermit<'static> {
-    static CORES: Semaphore = Semaphore::const_new(2);
     CORES.acquire().await.unwrap()
+}
+
+/// For programs that are busy for many seconds. With a reserved core, they would delay the start of all other cases.
+pub(super) async fn take_turn() -> SemaphorePermit<'static> {
+    static TURN: Semaphore = Semaphore::const_new(1);
+    TURN.acquire().await.unwrap()
+}
+
+/// Keeps out all work that calls [`reserve_core`] or [`take_turn`].
+pub(super) async fn reserve_all_cores() -> Vec<SemaphorePermit<'static>> {
+    vec![
+        CORES.acquire_many(CORE_COUNT).await.unwrap(),
+        take_turn().await,
+    ]
 }

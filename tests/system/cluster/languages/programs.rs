@@ -9,16 +9,12 @@ use fencepost_testing::{
     scratch,
 };
 use tempfile::TempDir;
-use tokio::sync::Mutex;
 
-use super::language::Language;
-
-/// These programs keep a core busy for seconds, so they take turns.
-pub(super) static TURN: Mutex<()> = Mutex::const_new(());
+use super::language::{Language, take_turn};
 
 pub(super) async fn example(language: Language) {
     let mut example = client_program(language.name, "example");
-    let _turn = TURN.lock().await;
+    let _turn = take_turn().await;
     let dev = DevCluster::start();
     example.env("FENCEPOST_ENDPOINTS", &dev.endpoint);
     let printed = run(example.env("DATABASE_URL", database_url().await));
@@ -43,7 +39,7 @@ pub(super) async fn fastify_service(language: Language) {
 
 async fn probe(language: Language, name: &str, options: &[&str]) {
     let mut service = client_program(language.name, name);
-    let _turn = TURN.lock().await;
+    let _turn = take_turn().await;
     service.env("DATABASE_URL", database_url().await);
     let mut service = Running::start(service.env("PORT", "0"));
     let line = service.wait_for("listening on 127.0.0.1:");
@@ -57,7 +53,7 @@ async fn probe(language: Language, name: &str, options: &[&str]) {
 
 pub(super) async fn shedlock(language: Language) {
     let mut shedlock = client_program(language.name, "shedlock");
-    let _turn = TURN.lock().await;
+    let _turn = take_turn().await;
     let dev = DevCluster::start();
     run(shedlock.env("FENCEPOST_ENDPOINTS", &dev.endpoint));
 }
