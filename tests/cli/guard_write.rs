@@ -212,6 +212,10 @@ async fn a_signal_ends_the_wait_for_a_locked_file() {
     writer.type_in("\n");
     assert_eq!(writer.end().code(), Some(143));
     assert_eq!(file.content(), "old\n");
+
+    lock.unlock().unwrap();
+    file.expect(0, 7, "$WRITE report -- echo next").await;
+    file.assert_only("next\n");
 }
 
 #[tokio::test]
