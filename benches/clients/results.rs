@@ -15,7 +15,7 @@ pub(crate) struct Results {
     pub(crate) cores: usize,
     pub(crate) processor: String,
     /// The version and the commit of the nodes.
-    #[serde(default)]
+    #[serde(default = "unknown_program")]
     pub(crate) program: String,
     /// The other systems, each with its version.
     #[serde(default)]
@@ -24,6 +24,10 @@ pub(crate) struct Results {
     pub(crate) failovers: Vec<Failover>,
     /// The other libraries then called a follower, which is unfair.
     pub(crate) has_leader_changed: bool,
+}
+
+fn unknown_program() -> String {
+    "an unknown build".to_owned()
 }
 
 #[derive(Serialize, Deserialize)]

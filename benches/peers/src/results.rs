@@ -147,7 +147,7 @@ struct Measurement {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Results {
     /// The version and the commit of fencepost.
-    #[serde(default)]
+    #[serde(default = "unknown_program")]
     pub program: String,
     /// The measured systems with their versions. Those from this repository have none.
     pub versions: BTreeMap<Peer, String>,
@@ -160,6 +160,10 @@ pub struct Results {
     pub disk_syncs_per_second: Vec<f64>,
     /// The times from SIGKILL of the leader to the next grant, in milliseconds.
     pub failovers_ms: BTreeMap<Peer, Vec<f64>>,
+}
+
+fn unknown_program() -> String {
+    "an unknown build".to_owned()
 }
 
 impl Results {
