@@ -121,6 +121,7 @@ impl CaValidity {
 }
 
 /// Returns the place of the trusted CA that a certificate leads to.
+#[cfg(feature = "node")]
 pub(crate) fn find_ca(
     sent: &[CertificateDer<'_>],
     trusted: &[CertificateDer<'_>],
