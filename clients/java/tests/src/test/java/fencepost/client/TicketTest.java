@@ -162,7 +162,9 @@ class TicketTest {
       }
     }
     assertInvalid("wait", () -> client.resume(good, HoldOptions.defaults().withWait(HOUR)));
-    for (var type : List.of(ResumeRequest.class, ReleaseRequest.class, WithdrawRequest.class)) {
+    List<Class<?>> types =
+        List.of(ResumeRequest.class, ReleaseRequest.class, WithdrawRequest.class);
+    for (Class<?> type : types) {
       assertEquals(List.of(), nodes.requests(type));
     }
   }
