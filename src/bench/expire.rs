@@ -12,6 +12,7 @@ use std::time::Duration;
 use fencepost::{BootInstant, Change, RenewOutcome, Renewal, Watch, WatchOptions};
 use fencepost_core::grant::{EndedHow, Ttl};
 use serde::Serialize;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use crate::error::BenchError;
@@ -103,17 +104,23 @@ pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<ExpireReport, Ben
         start_background_load(settings, fleet, Operation::Renew, window)?;
     let (acquiring, mut acquirers) =
         start_background_load(settings, fleet, Operation::AcquireRelease, window)?;
+    let finished = Notify::new();
     let sampling = async {
-        tokio::time::sleep(first.since(client.now())).await;
+        // Ctrl-C can end the measurement before the first deadline.
+        let wait = first.since(client.now());
+        tokio::time::timeout(wait, finished.notified()).await.ok();
         UsageSample::take(&settings.metrics).await
     };
-    let collecting = collect_ends(fleet, &mut watch, &mut due, window.end);
-    let (mut before, ends) = tokio::try_join!(sampling, collecting)?;
+    let collecting = async {
+        let ends = collect_ends(fleet, &mut watch, &mut due, window.end).await?;
+        renewers.abort_all();
+        acquirers.abort_all();
+        finished.notify_one();
+        Ok((ends, client.now().since(first)))
+    };
+    let (mut before, (ends, time)) = tokio::try_join!(sampling, collecting)?;
     // Leases already expire while that sample is read.
     before.count_entries_from(&before_deadlines, "expire");
-    renewers.abort_all();
-    acquirers.abort_all();
-    let time = client.now().since(first);
     let spent = before.usage_since(&settings.metrics, time).await?;
     let (renewing, acquiring) = (load::lock(&renewing), load::lock(&acquiring));
     let mut errors = renewing.errors.by_kind().clone();

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use fencepost_testing::{nodes::Cluster, proxy::Proxy};
+use fencepost_testing::{nodes::Cluster, proxy::Proxy, running::Running};
+use rustix::process::Signal;
 use serde_json::Value;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::{Run, fencepost, http_addresses, stable_cluster};
+use crate::{Run, binary, fencepost, http_addresses, stable_cluster};
 
 /// Waits for a turn, and starts a cluster. Each scenario takes all the CPU time that it can get. If all ran at once, a
 /// single call could outlast a measurement.
@@ -208,6 +209,19 @@ async fn slow_metrics_hide_no_entry_of_an_expiry() {
     assert_eq!(run.code, Some(0), "{}", run.stderr);
     let entries = &run.json()["spent"]["log_entries"];
     assert!(entries["expire"].as_u64() >= Some(1), "{entries}");
+}
+
+#[tokio::test]
+async fn ctrl_c_ends_the_wait_for_an_expiry() {
+    let (_turn, cluster) = cluster_for_load().await;
+    let args = "bench expire --leases 1 --streams 1 --ttl 1h --renewers 1 --acquirers 1 --timeout 50s --endpoints";
+    let mut command = binary();
+    command.args(args.split(' ')).arg(cluster.endpoints());
+    let mut bench = Running::start(command.as_std_mut());
+    bench.wait_for("expiring: 1 left");
+    bench.signal(Signal::INT);
+    assert_eq!(bench.end().code(), Some(1), "{}", bench.printed());
+    assert!(bench.printed().contains("1 missing"), "{}", bench.printed());
 }
 
 #[tokio::test]
