@@ -136,7 +136,9 @@ async fn a_new_leader_knows_the_logs_of_its_voters() {
     assert!(sent < 20_000, "{sent} bytes");
 }
 
+/// Speed only breaks ties. So the fast follower's calls must take less than 4 ms, and its replies half as long as the other's.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "has a deadline; `.ci/run timed` runs it alone"]
 async fn the_fastest_follower_becomes_the_next_leader() {
     // A busy machine may delay it until the others campaign, but not each time.
     for attempt in 0..3 {
