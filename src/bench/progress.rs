@@ -16,12 +16,14 @@ pub(crate) async fn with_progress<T>(
     mut report: impl FnMut(),
 ) -> Result<Option<T>, BenchError> {
     let mut work = std::pin::pin!(work);
+    // A signal between two listeners would be lost.
+    let mut ctrl_c = std::pin::pin!(tokio::signal::ctrl_c());
     let mut tick = tokio::time::interval(period);
     tick.tick().await;
     loop {
         tokio::select! {
             done = &mut work => return Ok(Some(done)),
-            interrupted = tokio::signal::ctrl_c() => {
+            interrupted = &mut ctrl_c => {
                 interrupted.map_err(BenchError::Signal)?;
                 return Ok(None);
             }
