@@ -33,7 +33,6 @@ func (f fixture) run(command *exec.Cmd) {
 // migrate makes the README's migration, and applies it with goose.
 func (f fixture) migrate() *goose.Provider {
 	directory := f.TempDir()
-	f.expect(os.Mkdir(directory+"/migrations", 0o700), "ok")
 	commands := regexp.MustCompile(`(?m)^    .*migrations/.*\n`).FindAllString(section("Fence a transaction"), -1)
 	script := strings.Replace(strings.Join(commands, ""), "--dialect postgres", "--dialect "+f.scheme, 1)
 	shell := exec.CommandContext(f.ctx, "bash", "-ec", `fencepost() { "$FENCEPOST_BINARY" "$@"; }; `+script)
