@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use fencepost_testing::{nodes::Cluster, proxy::Proxy, running::Running};
+use fencepost_testing::{binary, nodes::Cluster, proxy::Proxy, running::Running};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::{Run, binary, fencepost, http_addresses, stable_cluster};
+use crate::{Run, fencepost, http_addresses, stable_cluster};
 
 /// Waits for a turn, and starts a cluster. Each scenario takes all the CPU time that it can get. If all ran at once, a
 /// single call could outlast a measurement.
@@ -18,12 +18,16 @@ async fn cluster_for_load() -> (SemaphorePermit<'static>, Cluster) {
 
 /// Runs a scenario with JSON output.
 async fn run_bench(cluster: &Cluster, args: &[&str]) -> Run {
-    let (endpoints, metrics) = (cluster.endpoints(), http_addresses(cluster));
+    run_with_metrics(cluster, &http_addresses(cluster), args).await
+}
+
+async fn run_with_metrics(cluster: &Cluster, metrics: &str, args: &[&str]) -> Run {
+    let endpoints = cluster.endpoints();
     let connection = [
         "--endpoints",
         &endpoints,
         "--metrics",
-        &metrics,
+        metrics,
         "--timeout",
         "50s",
         "-o",
@@ -200,12 +204,9 @@ async fn slow_metrics_hide_no_entry_of_an_expiry() {
         .iter()
         .map(|proxy| proxy.address().to_string())
         .collect();
-    let args = format!(
-        "bench expire --leases 1 --streams 1 --ttl 3s --renewers 1 --acquirers 1 --timeout 50s -o json --endpoints {} --metrics {}",
-        cluster.endpoints(),
-        metrics.join(",")
-    );
-    let run = fencepost(&args.split(' ').collect::<Vec<_>>()).await;
+    let args = "expire --leases 1 --streams 1 --ttl 3s --renewers 1 --acquirers 1";
+    let args: Vec<_> = args.split(' ').collect();
+    let run = run_with_metrics(&cluster, &metrics.join(","), &args).await;
     assert_eq!(run.code, Some(0), "{}", run.stderr);
     let entries = &run.json()["spent"]["log_entries"];
     assert!(entries["expire"].as_u64() >= Some(1), "{entries}");
@@ -215,9 +216,8 @@ async fn slow_metrics_hide_no_entry_of_an_expiry() {
 async fn ctrl_c_ends_the_wait_for_an_expiry() {
     let (_turn, cluster) = cluster_for_load().await;
     let args = "bench expire --leases 1 --streams 1 --ttl 1h --renewers 1 --acquirers 1 --timeout 50s --endpoints";
-    let mut command = binary();
-    command.args(args.split(' ')).arg(cluster.endpoints());
-    let mut bench = Running::start(command.as_std_mut());
+    let mut command = binary::fencepost(&args.split(' ').collect::<Vec<_>>());
+    let mut bench = Running::start(command.arg(cluster.endpoints()));
     bench.wait_for("expiring: 1 left");
     bench.signal(Signal::INT);
     assert_eq!(bench.end().code(), Some(1), "{}", bench.printed());
