@@ -10,8 +10,11 @@ use fencepost_server::{
     },
     store::{self, ClusterBinding, ClusterId},
 };
-use futures_util::stream;
-use tokio::{join, time::sleep};
+use futures_util::{StreamExt, stream};
+use tokio::{
+    join,
+    time::{sleep, timeout},
+};
 use tonic::{Status, transport::Channel};
 
 use super::{LONG, check, ms, patient};
@@ -104,6 +107,16 @@ impl ScriptedLeader {
         Ok(self.peer().vote(request).await?.into_inner().granted)
     }
 
+    fn head(&self, bytes: u64) -> SnapshotHead {
+        SnapshotHead {
+            envelope: Some(self.envelope.clone()),
+            leader: Some(self.ballot(self.last.term, true)),
+            meta: header(self.last.term, LATER_INDEX, &one_voter()).into(),
+            chunks: 0,
+            bytes,
+        }
+    }
+
     /// Sends a snapshot of `cluster` at [`LATER_INDEX`], which is valid before the `edit`.
     async fn snapshot(
         &self,
@@ -117,13 +130,7 @@ impl ScriptedLeader {
                 .unwrap();
         }
         let state: Vec<u8> = machine.snapshot().flatten().collect();
-        let mut head = SnapshotHead {
-            envelope: Some(self.envelope.clone()),
-            leader: Some(self.ballot(self.last.term, true)),
-            meta: header(self.last.term, LATER_INDEX, &one_voter()).into(),
-            chunks: 0,
-            bytes: state.len() as u64,
-        };
+        let mut head = self.head(state.len() as u64);
         edit(&mut head);
         let parts = [Part::Head(head), Part::Chunk(state.into())]
             .map(|part| SnapshotRequest { part: Some(part) });
@@ -204,6 +211,20 @@ fn an_invalid_snapshot_is_refused() {
             script.status(follower).await.applied_index,
             leader.last.index
         );
+    });
+}
+
+#[test]
+fn a_snapshot_whose_sender_stalls_is_given_up() {
+    check(patient, |mut script| async move {
+        let [host, follower, _] = script.start().await;
+        let leader = ScriptedLeader::new(&script, host, follower).await;
+        let part = Some(Part::Head(leader.head(1)));
+        let parts = stream::iter([SnapshotRequest { part }]).chain(stream::pending());
+        let mut replies = leader.peer().snapshot(parts).await.unwrap().into_inner();
+        assert!(replies.message().await.unwrap().is_some());
+        let end = timeout(ms(31_000), replies.message()).await;
+        assert_fails(end.expect("the receiver gives up"), "stopped sending");
     });
 }
 

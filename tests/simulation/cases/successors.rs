@@ -156,6 +156,27 @@ fn a_node_that_avoids_leading_leads_if_it_must_and_then_hands_over() {
     });
 }
 
+/// The other node forgets at each restart that it gave way.
+#[test]
+fn a_node_that_avoids_leading_pauses_longer_after_each_hand_over() {
+    check(with_node_1_avoiding, |mut script| async move {
+        script.start().await;
+        let other = script.successor_of(1).await;
+        let _down = script.control.impose([Killed(5 - other)]);
+        sleep(ms(2_500)).await;
+        let mut hand_overs = Vec::new();
+        for _ in 0..3 {
+            script.grant().await;
+            script.node(other).transfer_leader(0).await.unwrap();
+            script.restart(other).await;
+            script.successor_of(1).await;
+            hand_overs.push(Instant::now());
+        }
+        let pauses = [1, 2].map(|next| hand_overs[next] - hand_overs[next - 1]);
+        assert!(pauses[1] > pauses[0] * 3 / 2, "{pauses:?}");
+    });
+}
+
 #[test]
 fn a_node_that_gave_way_gets_the_leadership_back_only_after_a_restart() {
     check(with_node_1_avoiding, |mut script| async move {

@@ -140,5 +140,9 @@ async fn a_stalled_audit_log_counts_as_a_stuck_disk() {
     let new = cluster.wait_for_successor(2, 1).await;
     cluster.wait_for_grant(new, "a").await;
     assert_reports_stuck(&cluster, 1, &pipe).await;
+    // It still answers heartbeats.
+    let at_new = cluster.client(new).with_deadline(TIMEOUT);
+    let refusal = at_new.transfer_leader(1).await.unwrap_err();
+    assert!(refusal.message().contains("its disk works"), "{refusal}");
     assert_eq!(cluster.terminate(1).await, 0);
 }

@@ -1,14 +1,14 @@
 //! What Raft does while writes wait for a disk.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
-use fencepost_issuer::{Command, Expire};
+use fencepost_issuer::{Command, Expire, LogId, Replica};
 use fencepost_server::{
     peer_v1::{SnapshotHead, SnapshotRequest, snapshot_request::Part},
-    raft::{ProposeError, SnapshotPolicy, Timing, adapter::LogStore},
+    raft::{AppliedRecord, AppliedSink, ProposeError, SnapshotPolicy, Timing, adapter::LogStore},
     store::{MemoryDisk, MemoryStore, Store},
 };
 use fencepost_testing::waiting::{TIMEOUT, wait_until};
@@ -66,6 +66,33 @@ async fn a_full_write_queue_refuses_new_work_and_drops_nothing() {
     token(&leader.propose(&acquire("after", "a")).await.unwrap());
     let (stored, _) = MemoryStore::open(&leader.setup.disk.copy());
     assert!(last.is_some() && stored.log_state().last > last);
+}
+
+#[derive(Default)]
+struct StallingSink {
+    write_age: Mutex<Duration>,
+}
+
+impl AppliedSink for StallingSink {
+    fn on_applied(&self, _: &[Arc<AppliedRecord>]) {}
+
+    fn on_snapshot(&self, _: LogId, _: &Replica) {}
+
+    fn write_age(&self) -> Duration {
+        *self.write_age.lock().unwrap()
+    }
+}
+
+#[tokio::test]
+async fn a_leader_refuses_proposals_while_a_sink_is_stuck() {
+    let sink = Arc::new(StallingSink::default());
+    let cluster = Cluster::with(1, |setup| setup.sinks.push(Arc::clone(&sink) as _)).await;
+    let leader = cluster.leader().await;
+    *sink.write_age.lock().unwrap() = Duration::from_secs(3);
+    let error = leader.propose(&acquire("r", "a")).await.unwrap_err();
+    assert!(matches!(error, ProposeError::Overloaded { .. }), "{error}");
+    *sink.write_age.lock().unwrap() = Duration::ZERO;
+    token(&cluster.propose(&acquire("r", "b")).await);
 }
 
 #[tokio::test]

@@ -22,9 +22,9 @@ use fencepost_core::{
 use fencepost_issuer::{Acquire, AcquireOutcome, Command, Outcome, RequestKey};
 use fencepost_server::{
     raft::{
-        AppliedCommand, Bootstrap, ChangeError, FatalError, ForwardHandler, ForwardResult,
-        ForwardedCall, Handlers, InitialMembers, LeaderHint, OpenCall, OpenCallsHandler,
-        ProposeError, RaftConfig, RaftNode, Role, SnapshotPolicy, Status, Timing,
+        AppliedCommand, AppliedSink, Bootstrap, ChangeError, FatalError, ForwardHandler,
+        ForwardResult, ForwardedCall, Handlers, InitialMembers, LeaderHint, OpenCall,
+        OpenCallsHandler, ProposeError, RaftConfig, RaftNode, Role, SnapshotPolicy, Status, Timing,
     },
     store::{InstanceId, MemoryDisk, MemoryStore},
 };
@@ -132,6 +132,7 @@ pub(crate) struct NodeSetup {
     pub(crate) timing: Timing,
     pub(crate) snapshots: SnapshotPolicy,
     pub(crate) in_flight_max: usize,
+    pub(crate) sinks: Vec<Arc<dyn AppliedSink>>,
     /// How far the node's wall clock is ahead, in seconds.
     pub(crate) clock_ahead_s: Arc<AtomicI64>,
 }
@@ -161,6 +162,7 @@ impl NodeSetup {
             timing: Timing::default(),
             snapshots: SnapshotPolicy::default(),
             in_flight_max: 4_096,
+            sinks: Vec::new(),
             clock_ahead_s: Arc::default(),
         }
     }
@@ -202,7 +204,7 @@ impl NodeSetup {
         let address: SocketAddr = listen.parse().unwrap();
         let (store, _) = MemoryStore::open(&self.disk);
         let (config, echo) = (self.config(), EchoHandler::new(self.id));
-        let secret = config.secret;
+        let (secret, sinks) = (config.secret, self.sinks.clone());
         let handlers = Handlers {
             forward: Arc::clone(&echo) as Arc<dyn ForwardHandler>,
             open_calls: Arc::clone(&echo) as Arc<dyn OpenCallsHandler>,
@@ -210,7 +212,7 @@ impl NodeSetup {
         let starting = runtime.spawn(async move {
             ports::wait_until_free(address).await;
             let listener = TcpListener::bind(address).await.unwrap();
-            let node = RaftNode::start(config, Arc::new(store), Vec::new(), handlers).await?;
+            let node = RaftNode::start(config, Arc::new(store), sinks, handlers).await?;
             let serving = node.clone();
             tokio::spawn(async move { serving.serve_peers(listener).await });
             Ok(node)

@@ -5,7 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fencepost_server::raft::{ChangeError, Role};
+use fencepost_core::limits::MEMBERS_MAX;
+use fencepost_server::raft::{ChangeError, Role, Timing};
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 
 use crate::harness::{Cluster, Node, NodeSetup, acquire, token};
@@ -213,6 +214,33 @@ async fn node_ids_are_never_reused() {
             "{why}"
         );
     }
+}
+
+#[tokio::test]
+#[ignore = "runs 33 nodes; `.ci/run timed` runs it alone"]
+async fn a_full_cluster_adds_no_node() {
+    // With the usual heartbeats, so many nodes would overload a small machine.
+    let timing = Timing {
+        heartbeat: Duration::from_millis(400),
+        election_min: Duration::from_secs(3),
+        election_max: Duration::from_secs(4),
+    };
+    let cluster = Cluster::with(1, |setup| setup.timing = timing).await;
+    let mut learners = Vec::new();
+    let mut add = async |id| {
+        let mut setup = NodeSetup::joining(id, &cluster.nodes);
+        setup.timing = timing;
+        learners.push(setup.start().await);
+        cluster
+            .change_members(async |raft| raft.add_node(id, &setup.address, deadline_in_10s()).await)
+            .await
+    };
+    let last = MEMBERS_MAX as u64;
+    for id in 2..=last {
+        add(id).await.unwrap();
+    }
+    let why = refusal(add(last + 1).await);
+    assert!(why.contains("cannot have more"), "{why}");
 }
 
 #[tokio::test]

@@ -8,16 +8,28 @@ use fencepost_server::peer_v1::{
     peer_server::{Peer, PeerServer},
 };
 use futures_util::stream::BoxStream;
-use tokio::task::JoinHandle;
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinHandle,
+};
 use tonic::{
     Request, Response, Streaming,
     transport::{Error, Server},
 };
 
-/// A server at a member's address that answers append calls as a test says. Its other replies contain impossible terms.
-pub(crate) struct ScriptedPeer<F>(F);
+/// A server at a member's address that answers appends and snapshots as a test says. Its other replies contain impossible terms.
+pub(crate) struct ScriptedPeer<F> {
+    append: F,
+    snapshots: mpsc::UnboundedSender<SnapshotCall>,
+}
 
-const IMPOSSIBLE: Ballot = Ballot {
+/// A call that waits for its stream of replies.
+pub(crate) struct SnapshotCall {
+    pub(crate) parts: Streaming<SnapshotRequest>,
+    pub(crate) response: oneshot::Sender<Replies<SnapshotReply>>,
+}
+
+pub(crate) const IMPOSSIBLE: Ballot = Ballot {
     term: u64::MAX,
     node_id: 3,
     committed: false,
@@ -43,7 +55,15 @@ where
     F: Fn(Streaming<AppendRequest>) -> Replies<AppendReply> + Send + Sync + 'static,
 {
     pub(crate) fn start(address: &str, append: F) -> JoinHandle<Result<(), Error>> {
-        let service = PeerServer::new(Self(append));
+        Self::with_snapshots(address, append, mpsc::unbounded_channel().0)
+    }
+
+    pub(crate) fn with_snapshots(
+        address: &str,
+        append: F,
+        snapshots: mpsc::UnboundedSender<SnapshotCall>,
+    ) -> JoinHandle<Result<(), Error>> {
+        let service = PeerServer::new(Self { append, snapshots });
         let server = Server::builder().add_service(service);
         tokio::spawn(server.serve(address.parse().unwrap()))
     }
@@ -66,7 +86,7 @@ where
         &self,
         request: Request<Streaming<AppendRequest>>,
     ) -> Reply<Replies<AppendReply>> {
-        Ok(Response::new((self.0)(request.into_inner())))
+        Ok(Response::new((self.append)(request.into_inner())))
     }
 
     async fn heartbeat(&self, _: Request<AppendRequest>) -> Reply<AppendReply> {
@@ -97,9 +117,15 @@ where
 
     async fn snapshot(
         &self,
-        _: Request<Streaming<SnapshotRequest>>,
+        request: Request<Streaming<SnapshotRequest>>,
     ) -> Reply<Replies<SnapshotReply>> {
-        unimplemented()
+        let parts = request.into_inner();
+        let (response, replies) = oneshot::channel();
+        drop(self.snapshots.send(SnapshotCall { parts, response }));
+        replies
+            .await
+            .map(Response::new)
+            .or_else(|_| unimplemented())
     }
 
     async fn forward(&self, _: Request<ForwardRequest>) -> Reply<ForwardReply> {

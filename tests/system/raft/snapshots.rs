@@ -3,15 +3,22 @@
 use std::time::{Duration, Instant};
 
 use fencepost_server::{
+    peer_v1::{SnapshotReply, snapshot_request::Part},
     raft::SnapshotPolicy,
     store::{MemoryStore, Store},
 };
 use fencepost_testing::{
+    ports,
     size::short_or_full,
     waiting::{TIMEOUT, eventually, wait_until},
 };
+use futures_util::{StreamExt, stream};
+use tokio::{sync::mpsc, time::timeout};
 
-use crate::harness::{Cluster, Node, NodeSetup, acquire, token};
+use crate::{
+    harness::{Cluster, Node, NodeSetup, acquire, token},
+    scripted_peer::{IMPOSSIBLE, Replies, ScriptedPeer, SnapshotCall},
+};
 
 const SMALL: SnapshotPolicy = SnapshotPolicy {
     entries: 100,
@@ -83,6 +90,70 @@ async fn a_node_that_was_down_for_long_receives_a_snapshot() {
         snapshot_index(&cluster.nodes[&away.id]) >= 200,
         "it has the leader's snapshot"
     );
+}
+
+/// Starts a leader with a state of about 100 kB, and a scripted learner that needs it.
+async fn with_scripted_receiver() -> (Cluster, mpsc::UnboundedReceiver<SnapshotCall>) {
+    let mut cluster = Cluster::with(1, |setup| setup.snapshots = SMALL).await;
+    let learner = NodeSetup::joining(2, &cluster.nodes);
+    cluster.restart(&learner).await;
+    let (leader, address) = (&cluster.nodes[&1], &learner.address);
+    let added = leader.raft.add_node(2, address, deadline_in_10s());
+    added.await.unwrap();
+    cluster.converge().await;
+    cluster.kill(2);
+    ports::wait_until_free(address.parse().unwrap()).await;
+    for n in 0..100 {
+        let command = acquire(&wide_name(n, 160), &wide_name(n, 80));
+        cluster.propose(&command).await;
+    }
+    write_until_purged(&cluster, 1, 50).await;
+
+    let (sender, calls) = mpsc::unbounded_channel();
+    ScriptedPeer::with_snapshots(address, |_| stream::empty().boxed(), sender);
+    (cluster, calls)
+}
+
+#[tokio::test]
+async fn little_of_a_snapshot_is_sent_before_its_receiver_replies() {
+    let (_cluster, mut calls) = with_scripted_receiver().await;
+    let mut call = timeout(TIMEOUT, calls.recv()).await.unwrap().unwrap();
+    let (mut bytes, mut wait) = (0, TIMEOUT);
+    while let Ok(Some(message)) = timeout(wait, call.parts.next()).await {
+        if let Some(Part::Chunk(chunk)) = message.unwrap().part {
+            bytes += chunk.len();
+            wait = Duration::from_millis(500);
+        }
+    }
+    assert!((1..50_000).contains(&bytes), "{bytes}");
+}
+
+/// Gives the first snapshot these replies, or not even the headers of a response. The same leader must send a second one.
+async fn assert_snapshot_is_repeated_after(replies: Option<Replies<SnapshotReply>>) {
+    let (cluster, mut calls) = with_scripted_receiver().await;
+    let term = cluster.nodes[&1].status().leadership.term;
+    let first = timeout(TIMEOUT, calls.recv()).await.unwrap().unwrap();
+    if let Some(replies) = replies {
+        assert!(first.response.send(replies).is_ok());
+    }
+    let second = timeout(Duration::from_secs(30) + TIMEOUT, calls.recv()).await;
+    assert!(matches!(second, Ok(Some(_))), "no second snapshot");
+    assert_eq!(cluster.nodes[&1].status().leadership.term, term);
+}
+
+#[tokio::test]
+async fn a_snapshot_is_repeated_if_its_receiver_stalls() {
+    tokio::join!(
+        assert_snapshot_is_repeated_after(None),
+        assert_snapshot_is_repeated_after(Some(stream::pending().boxed())),
+    );
+}
+
+#[tokio::test]
+async fn a_snapshot_is_repeated_after_a_reply_with_an_impossible_term() {
+    let ballot = Some(IMPOSSIBLE);
+    let replies = stream::iter([Ok(SnapshotReply { ballot })]);
+    assert_snapshot_is_repeated_after(Some(replies.boxed())).await;
 }
 
 #[tokio::test]
