@@ -89,7 +89,8 @@ metrics! {
             "How often a token above every issued one was reported to this node or presented for admission. It \
              means that the issuer has lost grants or that the token is forged.";
         pub highest_token_ahead: Gauge = "fencepost_highest_token_ahead",
-            "The highest such token since this process started, or 0 if there was none.";
+            "The highest token that fencepost_tokens_ahead_total has counted since this process started, or 0 if \
+             there was none.";
         pub queued: Counter = "fencepost_queued_total",
             "Waiters that joined a queue while this node was the leader.";
         pub(super) hand_overs: Counters = "fencepost_hand_overs_total" by ["by"],
@@ -216,7 +217,7 @@ metrics! {
             "Resources with a high-water mark in the guard register, in the state of this node; at most \
              1,000,000.";
         REGISTER_BYTES: Gauge = "fencepost_register_bytes",
-            "Memory for these marks, at most 167,772,160 bytes.";
+            "Memory for the marks of the guard register, at most 167,772,160 bytes.";
         LAST_TOKEN: Gauge = "fencepost_last_token",
             "The last token issued, or 0 if there is none.";
         PROPOSALS_IN_FLIGHT: Gauge = "fencepost_proposals_in_flight",
