@@ -58,6 +58,18 @@ async fn leader_and_follower() -> Outcome {
 }
 
 #[tokio::test]
+async fn take_over_after_a_restart() -> Outcome {
+    let (_nodes, client) = start().await;
+    let (shard, name) = ("shards/7".parse()?, "worker-7".parse()?); // Only one process may use this name.
+    let old = client.hold(&shard).take_over(&name).await?;
+
+    // The restarted process does not wait for the end of the old lease.
+    let new = client.hold(&shard).take_over(&name).await?;
+    assert!(new.sequencer().token > old.sequencer().token);
+    Ok(())
+}
+
+#[tokio::test]
 async fn watch_a_prefix() -> Outcome {
     let (_nodes, client) = start().await;
     let mut watch = client.watch(WatchOptions::prefix("jobs/"));
