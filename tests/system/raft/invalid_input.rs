@@ -10,7 +10,10 @@ use fencepost_server::{
     },
     raft::Status,
 };
-use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
+use fencepost_testing::{
+    ports,
+    waiting::{TIMEOUT, eventually, wait_until},
+};
 use futures_util::{StreamExt, stream};
 use tonic::{Code, transport::Channel};
 
@@ -307,10 +310,7 @@ async fn invalid_replies_are_refused() {
     let (leader, _) = leader_and_follower(&cluster).await;
     let leader = leader.setup.id;
     let address = cluster.kill(cluster.followers(leader)[0]).address;
-    wait_until("the follower's port is closed", || {
-        std::net::TcpStream::connect(&address).is_err()
-    })
-    .await;
+    ports::wait_until_free(address.parse().unwrap()).await;
     let server = ScriptedPeer::start(&address, |requests| {
         let (term, index) = (1, u64::MAX);
         let replies = requests.map(move |_| Ok(stored(Some(LogId { term, index }))));

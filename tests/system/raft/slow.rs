@@ -9,8 +9,8 @@ use fencepost_testing::{
 };
 
 use crate::{
-    harness::{Cluster, Node, NodeSetup, acquire, addresses, holds_for, token},
-    snapshots::wide_name,
+    harness::{Cluster, NodeSetup, acquire, addresses, holds_for, token},
+    snapshots::grant,
 };
 
 /// 500 kbit/s.
@@ -63,18 +63,6 @@ async fn with_slow_links(
         let direct = (1..=3).find(|id| !linked.contains(id));
         let handed = leader.raft.transfer_leader(direct, deadline_in_10s());
         drop(handed.await);
-    }
-}
-
-/// Grants `count` locks with long names. Each takes about a kilobyte of log.
-async fn grant(leader: &Node, count: usize) {
-    let proposed = (0..count).map(|n| {
-        let raft = leader.raft.clone();
-        let command = acquire(&wide_name(n, 160), &wide_name(n, 80));
-        tokio::spawn(async move { raft.propose(&command, deadline_in_10s()).await })
-    });
-    for one in proposed.collect::<Vec<_>>() {
-        token(&one.await.unwrap().unwrap());
     }
 }
 

@@ -103,10 +103,7 @@ async fn with_scripted_receiver() -> (Cluster, mpsc::UnboundedReceiver<SnapshotC
     cluster.converge().await;
     cluster.kill(2);
     ports::wait_until_free(address.parse().unwrap()).await;
-    for n in 0..100 {
-        let command = acquire(&wide_name(n, 160), &wide_name(n, 80));
-        cluster.propose(&command).await;
-    }
+    grant(&cluster.nodes[&1], 100).await;
     write_until_purged(&cluster, 1, 50).await;
 
     let (sender, calls) = mpsc::unbounded_channel();
@@ -195,6 +192,18 @@ pub(crate) fn wide_name(n: usize, letters: usize) -> String {
     let number = format!("{n:08}");
     let rest = letters - number.len();
     number + &"\u{1d11e}".repeat(rest)
+}
+
+/// Grants `count` locks with long names. Each takes about a kilobyte of log.
+pub(crate) async fn grant(leader: &Node, count: usize) {
+    let proposed = (0..count).map(|n| {
+        let raft = leader.raft.clone();
+        let command = acquire(&wide_name(n, 160), &wide_name(n, 80));
+        tokio::spawn(async move { raft.propose(&command, deadline_in_10s()).await })
+    });
+    for one in proposed.collect::<Vec<_>>() {
+        token(&one.await.unwrap().unwrap());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
