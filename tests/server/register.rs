@@ -32,8 +32,14 @@ fn presented(resource: &str, token: u64) -> v1::AdmitRequest {
     }
 }
 
+/// Repeats the request while the cluster has no leader. On a busy machine, a burst of calls delays the heartbeats.
 async fn admit(guard: &mut GuardClient<Channel>, request: v1::AdmitRequest) -> Admitted {
-    let response = guard.admit(request).await.unwrap().into_inner();
+    let mut guard = guard.clone();
+    let check = async move || match guard.admit(request.clone()).await {
+        Err(status) if status.code() == Code::Unavailable => None,
+        result => Some(result.unwrap().into_inner()),
+    };
+    let response = eventually("the cluster decides an admission", TIMEOUT, check).await;
     let header = response.header.unwrap();
     assert_eq!(
         (header.issuer.as_str(), header.cluster_id.len()),
