@@ -247,6 +247,7 @@ async fn the_pages_python_and_rust_fence_each_other() {
 async fn todays_guards_share_their_marks_with_the_scripts_of_releases() {
     for released in recorded("redis-commands.lua") {
         let reader = Reader::start();
+        let remembers_calls = fs::read_to_string(&released).unwrap().contains("'ONCE'");
         fs::copy(released, reader.directory.path().join("released.lua")).unwrap();
         let (old, new) = ("released.lua", "fenced-commands.lua");
         let call = |script: &str, arguments: &str| {
@@ -261,6 +262,10 @@ async fn todays_guards_share_their_marks_with_the_scripts_of_releases() {
         assert_eq!(call(new, "8 ONCE job 1"), "3");
         assert!(call(old, "7").starts_with("FENCESTALE"));
         assert_eq!(call(old, "9"), "4");
+        if remembers_calls {
+            assert_eq!(call(old, "9 ONCE job 2"), "5");
+            assert_eq!(call(new, "9 ONCE job 2"), "5");
+        }
 
         let store = RedisStore::open(connect(&reader.server.url()).await, "shop:").await;
         let read = store.unwrap().read(&resource("orders/42")).await.unwrap();

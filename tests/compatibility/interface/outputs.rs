@@ -265,6 +265,31 @@ fn inspection_and_slots_keep_their_fields() {
     assert_nothing_vanished("json-inspection.txt", &session.offered);
 }
 
+#[test]
+fn tickets_keep_their_fields() {
+    let mut session = Session::start(shell(), "");
+    let token = &session.shell.json("acquire a -H anna --ttl 1h")["token"];
+    let detach = format!("detach a {token} -H anna --keep 1h");
+    let detached = session.run("detach", &detach);
+    let printed = parse(detached["ticket"].as_str().unwrap());
+    session.offered.add_json("ticket", &printed);
+
+    // Tickets wait in job queues during an upgrade, so this one is spelled as in 0.1.5.
+    let ticket = |token: &serde_json::Value| {
+        format!(r#"'{{"resource":"a","holder":"anna","token":{token},"issuer":"fencepost"}}'"#)
+    };
+    let first = ticket(token);
+    let second = ticket(&session.run("resume", &format!("resume {first} --ttl 1h"))["token"]);
+    session.run("resume, used", &format!("resume {first}"));
+    session.run("detach, ended", &detach);
+    let hold = format!("hold --resume {first} -- true");
+    session.run("hold --resume, used", &hold);
+    for (subject, ticket) in [("release, used", first), ("release", second)] {
+        session.run(subject, &format!("release --ticket {ticket}"));
+    }
+    assert_nothing_vanished("json-tickets.txt", &session.offered);
+}
+
 /// The variables with the certificate of an operator.
 const OPERATOR: [(&str, &str); 2] = [
     ("FENCEPOST_CERT", "ops.pem"),
