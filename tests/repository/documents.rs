@@ -6,12 +6,12 @@ use crate::markdown;
 use crate::tree::{File, Tree, assert_none, assert_one};
 
 const START: &str = "README.md";
-pub(crate) const INDEX: &str = "docs/README.md";
+const INDEX: &str = "docs/README.md";
 /// The index leaves the design decisions to this page.
 const DECISIONS_INDEX: &str = "docs/architecture.md";
 
 /// Resolves a relative link: `../b.md` in `docs/a.md` is `b.md`.
-pub(crate) fn resolve(from: &str, target: &str) -> String {
+fn resolve(from: &str, target: &str) -> String {
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();
     for part in target.split('/') {

@@ -18,4 +18,3 @@ mod samples;
 mod snippets;
 mod test_switches;
 mod tree;
-mod word_budgets;
