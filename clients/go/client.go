@@ -21,7 +21,7 @@ import (
 )
 
 // Version is the release of this module.
-const Version = "0.1.5"
+const Version = "0.1.6"
 
 // A Client acquires locks from one cluster. It is safe for concurrent use; a program needs one.
 type Client struct {
