@@ -43,6 +43,12 @@ impl Driver for Postgres {
     const KIND: enforcement::Dialect = enforcement::Dialect::Postgres;
     const UPSERT: Upsert = Upsert::OnConflict;
     const MAY_COUNT_CHANGED_ROWS: bool = false;
+    // `transaction_timeout` is new in version 17.
+    const SUSPEND_TIMEOUTS: Option<&'static str> = Some(
+        "SELECT set_config(name, '0', true) \
+         FROM (VALUES ('idle_in_transaction_session_timeout'), ('tcp_user_timeout'), ('transaction_timeout')) AS timeouts (name) \
+         WHERE current_setting(name, true) <> '0'",
+    );
 
     impl_statements!(PgConnection);
 

@@ -34,11 +34,12 @@
 //!   cascading foreign keys in MySQL and MariaDB). Each script lists those of its database.
 //!
 //! In PostgreSQL and MySQL, [`RequiredFenceScript`] protects a table without a token column: it requires a fenced
-//! transaction for each write.
+//! transaction for each write. With [`IdleTimeoutScript`], PostgreSQL ends the fenced transaction of a frozen holder.
 //!
 //! A refusal is a database error with a text and a code that [`TriggerRefusal`] parses.
 
 mod error;
+mod idle_timeout;
 mod mysql;
 mod name;
 mod plan;
@@ -51,6 +52,7 @@ mod tables;
 mod template;
 
 pub use error::EnforcementError;
+pub use idle_timeout::IdleTimeoutScript;
 pub use name::Dialect;
 pub use plan::{Deletes, Enforcement, UnnamedToken};
 pub use refusal::TriggerRefusal;

@@ -116,7 +116,7 @@ impl IssuerTableScript {
     }
 }
 
-fn create_marks(dialect: Dialect, table: &str) -> String {
+pub(super) fn create_marks(dialect: Dialect, table: &str) -> String {
     let text = column_types(dialect);
     // MySQL's guard inserts the row before it has a mark, and counts admissions.
     let (lowest, more) = match dialect.is_mysql() {

@@ -55,6 +55,18 @@ impl Driver for MySql {
     // another client.
     const MAY_COUNT_CHANGED_ROWS: bool = true;
     const EXTRA_MARK_COLUMNS: &'static [&'static str] = &["admissions"];
+    // `wait_timeout` cannot be turned off, and 24 days is its maximum on Windows. Only MariaDB runs `/*M! */`.
+    const SUSPEND_TIMEOUTS: Option<&'static str> = Some(
+        "SET @fencepost_wait = @@wait_timeout, wait_timeout = 2147483 /*M! , \
+         @fencepost_idle = @@idle_transaction_timeout, idle_transaction_timeout = 0, \
+         @fencepost_write = @@idle_write_transaction_timeout, idle_write_transaction_timeout = 0 */",
+    );
+    const RESTORE_TIMEOUTS: Option<&'static str> = Some(
+        "SET wait_timeout = CAST(COALESCE(@fencepost_wait, @@wait_timeout) AS UNSIGNED), /*M! \
+         idle_transaction_timeout = CAST(COALESCE(@fencepost_idle, @@idle_transaction_timeout) AS UNSIGNED), \
+         idle_write_transaction_timeout = CAST(COALESCE(@fencepost_write, @@idle_write_transaction_timeout) AS UNSIGNED), \
+         @fencepost_idle = NULL, @fencepost_write = NULL, */ @fencepost_wait = NULL",
+    );
 
     /// MySQL compares a number with a text as floats: 'x1' = 0, and above 2^53 one number equals several. So
     /// a key and its value must have the same kind of type.

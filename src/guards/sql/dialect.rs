@@ -66,6 +66,13 @@ pub(crate) trait Driver: Syntax {
     /// none.
     const MAY_COUNT_CHANGED_ROWS: bool;
 
+    /// The statement after which the server does not end the open transaction, however long its client is silent.
+    const SUSPEND_TIMEOUTS: Option<&'static str> = None;
+
+    /// The statement that reverses [`Self::SUSPEND_TIMEOUTS`], unless the end of the transaction does. It must be
+    /// harmless if nothing is suspended.
+    const RESTORE_TIMEOUTS: Option<&'static str> = None;
+
     /// Whether a key column compares exactly with a value of this type.
     fn compares_exactly(class: ColumnClass, value: &Self::TypeInfo) -> bool {
         let _ = (class, value);

@@ -103,7 +103,8 @@ impl<DB: SqlDatabase> GuardTable<DB> {
     /// **A refusal locks the mark, too**, until the transaction ends: roll back immediately. In PostgreSQL and
     /// MySQL, a [`Transaction`] that is only dropped (by `?`, for example) is rolled back when its connection
     /// is used next. A pool does that as soon as it gets the connection back. On your own connection it may
-    /// never happen; then the mark stays locked, and the next holder waits forever.
+    /// never happen; then the mark stays locked, and the next holder waits until
+    /// [the database ends the transaction](crate::enforcement::IdleTimeoutScript), by default forever.
     ///
     /// ```no_run
     /// # use fencepost_guards::{sequencer::Sequencer, sql::GuardTable};

@@ -68,6 +68,7 @@ mod row;
 mod send;
 mod service;
 mod table;
+mod timeouts;
 
 pub use call::{Answer, Call, CallState, OutgoingCall};
 pub use error::CallError;

@@ -19,6 +19,7 @@ use super::error::CallError;
 use super::key::IdempotencyKey;
 use super::row;
 use super::table::Calls;
+use super::timeouts::SuspendedTimeouts;
 
 /// The longest stored answer in bytes; the rest is cut off.
 pub const ANSWER_BYTES_MAX: usize = 16 * 1024;
@@ -46,6 +47,11 @@ impl<DB: SqlDatabase> Calls<DB> {
     /// `service` runs: **once a newer token is admitted, no call of an older holder is sent**, and no two
     /// calls for one resource are in flight at once. In return, a newer holder waits for up to [the timeout
     /// of a call](super::ServiceOptions::timeout), and in SQLite so does every writer of the database.
+    ///
+    /// To keep this promise, the transaction suspends the database's timeouts for idle and long transactions,
+    /// including your own. So a process that freezes during the call blocks newer holders until it continues or
+    /// ends. In PostgreSQL, set `lock_timeout`, so that they fail with an error. If something else closes the
+    /// connection, such as a proxy or a failover, the mark is unlocked, and only the key protects the call.
     ///
     /// `service` makes the call with the given key, and returns its answer. This needs tokio's timer.
     ///
@@ -83,17 +89,13 @@ impl<DB: SqlDatabase> Calls<DB> {
         if call.attempts != begun.attempts {
             return Ok(CallOutcome::Open(call));
         }
-        let sent = service(outgoing(&call));
-        let answer = tokio::time::timeout(self.service.timeout, sent).await;
-        let answer = answer.unwrap_or(Answer::Unknown);
-        self.record_answer(&mut transaction, &mut call, answer)
+        self.call_and_commit(transaction, &mut call, service)
             .await?;
-        transaction.commit().await?;
         Ok(outcome(call))
     }
 
     /// Asks the service for the result of a call, by its key, and records the answer. No process can send the
-    /// call in the meantime.
+    /// call in the meantime: like [`send`](Self::send), this suspends the database's timeouts.
     ///
     /// `service` returns [`Answer::Unknown`] if the service does not say, *and also if it does not know the
     /// key*. Within the retention of keys, an unknown key means that [sending](Self::send) again is right;
@@ -119,12 +121,8 @@ impl<DB: SqlDatabase> Calls<DB> {
             Err(refusal) => return Ok(CallOutcome::Refused(refusal)),
         };
         if call.state == CallState::Unknown {
-            let request = service(outgoing(&call));
-            let answer = tokio::time::timeout(self.service.timeout, request).await;
-            let answer = answer.unwrap_or(Answer::Unknown);
-            self.record_answer(&mut transaction, &mut call, answer)
+            self.call_and_commit(transaction, &mut call, service)
                 .await?;
-            transaction.commit().await?;
         }
         Ok(outcome(call))
     }
@@ -183,6 +181,21 @@ impl<DB: SqlDatabase> Calls<DB> {
         self.execute_for(&mut transaction, sql, key).await?;
         transaction.commit().await?;
         Ok(BeginOutcome::Started(call))
+    }
+
+    /// Calls the service while the transaction keeps the mark locked, and commits the answer.
+    async fn call_and_commit<F: Future<Output = Answer>>(
+        &self,
+        transaction: Transaction<'static, DB>,
+        call: &mut Call,
+        service: impl FnOnce(OutgoingCall) -> F,
+    ) -> Result<(), CallError> {
+        let suspended = SuspendedTimeouts::new(transaction).await?;
+        let answer = tokio::time::timeout(self.service.timeout, service(outgoing(call))).await;
+        let answer = answer.unwrap_or(Answer::Unknown);
+        let mut transaction = suspended.restore().await?;
+        self.record_answer(&mut transaction, call, answer).await?;
+        Ok(transaction.commit().await?)
     }
 
     /// Resets a call to pending if its first send was started, but the call was not made.

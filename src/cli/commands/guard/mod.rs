@@ -21,7 +21,7 @@ use clap::Subcommand;
     after_help = "\
 A token protects a resource only if the resource refuses lower tokens. To print the migration for the fenced \
 transactions of the client libraries:
-  fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers
+  fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers --idle-timeout 30s
 To make a database table refuse lower tokens by itself:
   fencepost guard sql --dialect postgres --table accounts --add-column > guard-accounts.sql
   less guard-accounts.sql                                      # review it

@@ -1,15 +1,17 @@
 //! `fencepost guard sql`: prints SQL that makes a database refuse stale writers.
 
 use std::io::{self, Write};
+use std::time::Duration;
 
 use clap::ValueEnum;
 use fencepost_core::guard::EqualTokens;
 use fencepost_guards::enforcement::{
     Deletes, Dialect, Enforcement, EnforcementError, FenceFunctionScript, GuardTableScript,
-    IssuerTableScript, RequiredFenceScript, Script, UnnamedToken,
+    IdleTimeoutScript, IssuerTableScript, RequiredFenceScript, Script, UnnamedToken,
 };
 
 use crate::output::exit::{self, Failure, USAGE};
+use crate::text::duration;
 
 const AFTER_HELP: &str = "\
 Prints commented SQL for review, and applies nothing. The same options with --undo print SQL that removes \
@@ -27,7 +29,7 @@ ZF001). Statements that set no token (ZF002; not in MySQL and MariaDB, see --unn
 and changes of the key (ZF004) fail, too.
 
 Examples:
-  fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers   # for a migration
+  fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers --idle-timeout 30s
   fencepost guard sql --dialect postgres --guard-table fencing_marks \\
       --require-fence accounts --resource 'accounts/{id}'
   fencepost guard sql --dialect postgres --table accounts --add-column | psql -v ON_ERROR_STOP=1
@@ -57,7 +59,7 @@ const NOT_FOR_FENCES: [&str; 11] = [
 #[command(after_help = AFTER_HELP)]
 #[command(
     override_usage = "fencepost guard sql --dialect <DIALECT> --table <NAME> [OPTIONS]
-       fencepost guard sql --dialect <DIALECT> --guard-table <NAME> [--no-triggers]
+       fencepost guard sql --dialect <DIALECT> --guard-table <NAME> [--no-triggers] [--idle-timeout <TIME>]
        fencepost guard sql --dialect <DIALECT> --guard-table <NAME> --fence-function
        fencepost guard sql --dialect <DIALECT> --guard-table <NAME> --require-fence <TABLE>
            --resource <TEMPLATE> [--exempt-inserts] [--exempt-columns <COLUMNS>] [--observe]"
@@ -106,10 +108,15 @@ pub(crate) struct Args {
     /// table keeps its marks and gets the triggers. With --require-fence or --fence-function, it must exist
     #[arg(long, value_name = "NAME")]
     guard_table: Option<String>,
-    /// With --guard-table, print only the CREATE TABLE statement. It is all that fenced transactions need,
-    /// and any migration tool can run it
-    #[arg(long, requires = "guard_table", conflicts_with_all = ["table", "issuer_table", "undo"])]
+    /// With --guard-table, omit the triggers that protect the marks. The output is one statement for a migration
+    /// tool, and is all that fenced transactions need
+    #[arg(long, requires = "guard_table", conflicts_with_all = ["table", "issuer_table", "drop_marks"])]
     no_triggers: bool,
+    /// With --guard-table, let PostgreSQL end a fenced transaction that is idle for this long, such as 30s, so that
+    /// a frozen holder cannot block the others. A script without this option keeps the timeout; with it, --undo
+    /// removes the timeout
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    idle_timeout: Option<Duration>,
     /// Create a table with this name from which the database issues tokens, for use without a cluster
     #[arg(long, value_name = "NAME")]
     issuer_table: Option<String>,
@@ -205,17 +212,45 @@ impl ScriptKind {
 }
 
 pub(crate) fn run(args: &Args) -> exit::CommandResult {
-    let usage = |error| Failure::new(USAGE, error);
-    let mut stdout = io::stdout().lock();
-    if let Some(migration) = migration(args).map_err(usage)? {
-        return Ok(write!(stdout, "{migration}")?);
+    let parts = parts(args).map_err(|error| Failure::new(USAGE, error))?;
+    Ok(write!(io::stdout().lock(), "{}", parts.join("\n"))?)
+}
+
+/// The scripts to print, in their order.
+fn parts(args: &Args) -> Result<Vec<String>, EnforcementError> {
+    let timeout = idle_timeout(args)?;
+    let mut parts = if args.no_triggers && timeout.is_some() {
+        // The script of the timeout creates the table.
+        Vec::new()
+    } else if let Some(migration) = migration(args)? {
+        vec![migration]
+    } else {
+        scripts(args)?.iter().map(Script::to_string).collect()
+    };
+    match timeout {
+        Some(timeout) if args.undo => parts.insert(0, timeout.undo()),
+        Some(timeout) => parts.push(timeout.apply()),
+        None => {}
     }
-    let scripts = scripts(args).map_err(usage)?;
-    for (position, script) in scripts.iter().enumerate() {
-        let gap = if position > 0 { "\n" } else { "" };
-        write!(stdout, "{gap}{script}")?;
-    }
-    Ok(())
+    Ok(parts)
+}
+
+fn idle_timeout(args: &Args) -> Result<Option<IdleTimeoutScript>, EnforcementError> {
+    let Some(timeout) = args.idle_timeout else {
+        return Ok(None);
+    };
+    let (Some(marks), None, None) = (&args.guard_table, &args.table, &args.issuer_table) else {
+        return Err(EnforcementError::InvalidOptions(
+            "--idle-timeout is only for --guard-table; for --table and --issuer-table, set \
+             idle_in_transaction_session_timeout in PostgreSQL, idle_transaction_timeout in MariaDB, or wait_timeout in MySQL",
+        ));
+    };
+    let script = IdleTimeoutScript::new(args.dialect.into(), marks, timeout)?;
+    Ok(Some(if args.no_triggers {
+        script.create_table()
+    } else {
+        script
+    }))
 }
 
 /// The SQL for a migration tool, if the options ask for one.
@@ -225,6 +260,11 @@ fn migration(args: &Args) -> Result<Option<String>, EnforcementError> {
         return Ok(None);
     };
     if args.no_triggers {
+        if args.undo {
+            return Err(EnforcementError::InvalidOptions(
+                "--no-triggers creates nothing that --undo removes; to remove an idle timeout, also pass --idle-timeout",
+            ));
+        }
         let table = GuardTableScript::new(dialect, marks)?;
         return Ok(Some(table.table_if_missing() + ";\n"));
     }

@@ -6,7 +6,7 @@ use super::super::{super::name::Table, regclass};
 pub(super) const PATIENT_TIMEOUT: &str = "2s";
 /// For all other locks together. If a writer uses the tables in another order, the migration must give up before
 /// `deadlock_timeout` ends the writer's transaction.
-const BLOCKING_TIMEOUT: &str = "500ms";
+pub(super) const BLOCKING_TIMEOUT: &str = "500ms";
 
 /// A query for the `oid` and the `name` of a table and its local partitions.
 pub(super) fn with_partitions(table: &Table) -> String {

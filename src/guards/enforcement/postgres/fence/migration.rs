@@ -20,7 +20,10 @@ pub(super) const SET_PATH: &str = "SET LOCAL search_path = pg_catalog, pg_temp";
 /// Joins steps in PL/pgSQL, which may use the variables `culprit`, `item` and `old_timeout`. The header must not
 /// contain names.
 pub(super) fn statement(header: &str, tables: &[&Table], steps: &[String]) -> String {
-    let in_public: String = tables.iter().map(|table| check_schema(table)).collect();
+    let in_public: String = tables
+        .iter()
+        .map(|table| check_schema(table, "'public'", "public"))
+        .collect();
     let steps = steps.join("\n");
     let body = format!(
         "DECLARE
@@ -58,7 +61,8 @@ END"
 }
 
 /// A migration that runs for each tenant would otherwise protect only the table in `public`, without an error.
-fn check_schema(table: &Table) -> String {
+/// `schema` is an expression for the schema of the script, and `shown` names it inside the literal of the message.
+pub(super) fn check_schema(table: &Table, schema: &str, shown: &str) -> String {
     if table.names_schema() {
         return String::new();
     }
@@ -67,10 +71,10 @@ fn check_schema(table: &Table) -> String {
         "  culprit := (SELECT nspname FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
     WHERE relname = {name} AND nspname = ANY (old_schemas) ORDER BY array_position(old_schemas, nspname) LIMIT 1);\n"
     ) + &stop(
-        "culprit <> 'public'",
+        &format!("culprit <> {schema}"),
         &format!(
             "the search path finds ' || {name} || ' in the schema ' || culprit\n      \
-             || ', but this script is for public; name the table as SCHEMA.NAME"
+             || ', but this script is for {shown}; name the table as SCHEMA.NAME"
         ),
     )
 }

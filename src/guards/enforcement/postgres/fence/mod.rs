@@ -13,6 +13,7 @@
 //! | [`table`] | the triggers on one table with data |
 //! | [`row_check`] | their function |
 //! | [`status`] | the list of protected tables |
+//! | [`idle`] | the idle timeout of fenced transactions, a separate migration that needs no requirement |
 //! | [`checks`] | the conditions under which a migration stops |
 //! | [`locks`] | the locks that it takes first |
 //! | [`migration`] | the statement around all this, and the creation of functions and triggers |
@@ -27,6 +28,7 @@
 //! function runs with its owner's rights. Any session can forge a note: this guards against mistakes.
 
 mod checks;
+pub(in super::super) mod idle;
 mod locks;
 mod marks;
 mod migration;
