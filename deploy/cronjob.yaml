@@ -22,7 +22,8 @@ spec:
             - name: report
               # An image with the job and the program `fencepost`.
               image: example.org/nightly-report:1
-              command: [fencepost, hold, reports/nightly, --wait, 1h, --, ./run-report]
+              # `--at-most` ends a job that hangs. Make it longer than your job, and shorter than the wait.
+              command: [fencepost, hold, reports/nightly, --wait, 1h, --at-most, 50m, --, ./run-report]
               env:
                 - name: FENCEPOST_ENDPOINTS
                   value: fencepost-1.fencepost.locks.svc:7100,fencepost-2.fencepost.locks.svc:7100,fencepost-3.fencepost.locks.svc:7100

@@ -28,6 +28,7 @@ mod health;
 mod help;
 mod history;
 mod hold;
+mod hold_frozen;
 mod hold_nested;
 mod hold_without_pidfd;
 mod holding;

@@ -25,6 +25,7 @@ mod demo;
 mod dev;
 mod election;
 mod foreign_tls;
+mod frozen_holders;
 mod guard_help;
 mod guard_write;
 mod hold;

@@ -418,3 +418,14 @@ async fn the_command_ends_when_its_lock_is_lost() {
     ];
     play(SHORT_HOLD, line, &steps).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_that_stops_without_the_terminal_causes_a_warning() {
+    let warning = See("is stopped, but fencepost keeps renewing jobs");
+    for (line, end) in [
+        ("$LOCK sh -c 'kill -STOP $$' &", Type("kill %1")),
+        ("$LOCK sh -c 'kill -STOP $$' </dev/null | cat", CTRL_C),
+    ] {
+        assert_eq!(play(HOLD, line, &[warning, end]).await, (1, 1), "{line}");
+    }
+}

@@ -116,13 +116,16 @@ impl<'a> JobControl<'a> {
         }
     }
 
-    /// Handles the stop of the command's first process by `signal`.
-    pub(super) fn handle_stop(&mut self, signal: Signal, signals: &mut Signals) {
+    /// Handles the stop of the command's first process by `signal`. Returns false if it leaves the process stopped.
+    pub(super) fn handle_stop(&mut self, signal: Signal, signals: &mut Signals) -> bool {
         if is_request(signal) {
             self.request_for_command(signal);
         } else if self.terminal.foreground() == Some(self.command) {
             self.suspend(Signal::TSTP, Scope::Job, signals);
+        } else {
+            return false;
         }
+        true
     }
 
     /// Passes on the last signals, and ends the relay. Call this before anything else reaps the command's group.

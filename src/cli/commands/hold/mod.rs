@@ -6,8 +6,8 @@
 //! it knows the deadline of the lease, and notices immediately when this process exits. On a terminal, a
 //! fourth process helps with [`job_control`].
 //!
-//! [`request`] acquires the [`locks`]. The [`supervisor`] then watches the [`command`], the [`signals`] and the lease, and
-//! [`lease_end`] deals with the lease afterwards.
+//! [`request`] acquires the [`locks`]. The [`supervisor`] then watches the [`command`], the [`signals`], the lease and
+//! its [`maximum`]. [`lease_end`] deals with the lease afterwards.
 
 mod blocked_signals;
 mod command;
@@ -16,11 +16,13 @@ mod grant_end;
 mod job_control;
 mod lease_end;
 mod locks;
+mod maximum;
 mod orphans;
 mod process_tag;
 mod relay;
 mod request;
 mod signals;
+mod stop_warning;
 mod supervisor;
 mod terminal;
 mod watchdog;
@@ -34,6 +36,7 @@ use fencepost_core::{
     slew::{Slew, SlewDetector},
 };
 use futures_util::future::join_all;
+use maximum::Maximum;
 use rustix::process::Signal;
 use signals::Signals;
 use terminal::Terminal;
@@ -65,6 +68,9 @@ with a new token. Of all who resume one ticket, at most one runs. A refusal does
 If the lease cannot be renewed, the command gets SIGTERM (--grace before the lease ends) and then SIGKILL, \
 before another holder can acquire the resource. If the lease was revoked, it gets SIGKILL immediately.
 
+A command that hangs or is stopped keeps the lock, so give a job --at-most. The command then gets SIGTERM \
+--grace before this time is over, and SIGKILL when it is over, and fencepost releases the resource.
+
 fencepost forwards its signals to the command, except those that are ignored, as under nohup. When the \
 command ends, fencepost also ends the processes that it has left behind, except daemons.
 
@@ -76,13 +82,13 @@ runs a short job again.
 
 Exit codes: that of the command, or 128 + the signal that ended it. fencepost itself exits with 121 if \
 processes of the command could not be ended, 122 if the cluster is unavailable, 123 if the resource was not \
-granted (in both cases the command did not run), 124 if the command was ended because the lease was lost, \
-125 after any other error, 126 if the command cannot be run, 127 if the command was not found.
+granted (in both cases the command did not run), 124 if the command was ended because the lease was lost \
+or --at-most was reached, 125 after any other error, 126 if the command cannot be run, 127 if the command was not found.
 
 Examples:
   fencepost hold nightly-report -- ./run-report
   fencepost hold nightly-report --wait 10m -- ./run-report --fast
-  fencepost hold nightly-report --at-least 5m --conflict-exit-code 0 -- ./run-report   # from cron
+  fencepost hold nightly-report --at-least 5m --at-most 2h --conflict-exit-code 0 -- ./run-report   # from cron
   fencepost hold accounts/3 accounts/7 --wait 1m -- ./transfer
   fencepost hold encoders --slots 3 --wait 1h -- ./encode film.mkv
   fencepost hold --resume \"$TICKET\" -- ./rebuild
@@ -120,10 +126,11 @@ pub(crate) struct Args {
     #[arg(long, requires = "holder")]
     take_over: bool,
 
-    /// Lease duration, 100ms to 24h; fencepost renews the lease after a third of this time
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse_ttl, default_value = "30s")]
+    /// Lease duration, 100ms to 24h; fencepost renews the lease after a third of this time [default: 30s, or
+    /// --at-most if that is shorter, but at least 2s]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_ttl)]
     #[arg(allow_hyphen_values = true)]
-    ttl: Ttl,
+    ttl: Option<Ttl>,
 
     /// If another holder has the resource, wait in the queue for up to this long, at most 24h
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_wait)]
@@ -135,13 +142,17 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
     at_least: Option<Ttl>,
 
+    /// End the command and release the resource after this long, 100ms to 365days; the wait does not count
+    #[arg(long, value_name = "DURATION", value_parser = maximum::parse, allow_hyphen_values = true)]
+    at_most: Option<Duration>,
+
     /// Exit with this code, and without a message, if another holder has the resource or has used the ticket
     /// [default: 123, with a message]
     #[arg(long, value_name = "CODE")]
     conflict_exit_code: Option<u8>,
 
-    /// Time between SIGTERM and the end of the lease, less than half of the TTL [default: a sixth of the TTL,
-    /// at most 5s]
+    /// Time between SIGTERM and the end of the lease, less than half of the TTL and of --at-most [default: a
+    /// sixth of the shorter one, at most 5s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
 
@@ -166,8 +177,8 @@ impl Args {
 
     /// The TTL of the lease. It covers `--at-least` from the start, in case this machine crashes.
     fn lease(&self) -> Ttl {
-        self.at_least
-            .map_or(self.ttl, |at_least| at_least.max(self.ttl))
+        let ttl = self.ttl.unwrap_or(maximum::default_ttl(self.at_most));
+        self.at_least.map_or(ttl, |at_least| at_least.max(ttl))
     }
 }
 
@@ -256,10 +267,7 @@ async fn hold(
     signals: &mut Signals,
 ) -> Result<exit::CommandResult, Failure> {
     let grace = grace(&args)?;
-    if args.slots.is_some() && args.resources.len() > 1 {
-        let message = format!("--slots needs one resource, not {}", args.resources.len());
-        return Err(Failure::new(HOLD_FAILED, message));
-    }
+    check_combinations(&args)?;
     signals.start_recording();
     let result = tokio::select! {
         biased;
@@ -283,8 +291,10 @@ async fn hold(
     let client = &caller.client;
     tokio::spawn(SlewDetector::default().run(print_slew));
     let held_since = client.now();
+    let maximum = Maximum::new(held_since, args.at_most);
+    let command = &args.command;
     let command_result =
-        supervisor::run(&args.command, client, &locks, grace, terminal, signals).await;
+        supervisor::run(command, client, &locks, grace, maximum, terminal, signals).await;
     // If the command cannot be run here, another machine can try it immediately.
     let cannot_run = [exit::COMMAND_NOT_RUNNABLE, exit::COMMAND_NOT_FOUND];
     let has_run =
@@ -318,15 +328,33 @@ async fn hold(
     Ok(command_result.unwrap_or_else(Err))
 }
 
+fn check_combinations(args: &Args) -> Result<(), Failure> {
+    if args.slots.is_some() && args.resources.len() > 1 {
+        let message = format!("--slots needs one resource, not {}", args.resources.len());
+        return Err(Failure::new(HOLD_FAILED, message));
+    }
+    let at_least = args.at_least.map_or(Duration::ZERO, Ttl::as_duration);
+    if args.at_most.is_some_and(|at_most| at_most < at_least) {
+        let at_least = duration::exact(at_least);
+        let message = format!("--at-most must not be shorter than --at-least, which is {at_least}");
+        return Err(Failure::new(HOLD_FAILED, message));
+    }
+    Ok(())
+}
+
 /// The time between SIGTERM and the end of the lease.
 fn grace(args: &Args) -> Result<Duration, Failure> {
     let ttl = args.lease().as_duration();
+    let (name, limit) = match args.at_most {
+        Some(at_most) if at_most <= ttl => ("--at-most", at_most),
+        _ => ("the TTL", ttl),
+    };
     match args.grace {
-        None => Ok((ttl / 6).min(Duration::from_secs(5))),
-        Some(grace) if grace < ttl / 2 => Ok(grace),
+        None => Ok((limit / 6).min(Duration::from_secs(5))),
+        Some(grace) if grace < limit / 2 => Ok(grace),
         Some(_) => {
-            let half = duration::human(ttl / 2);
-            let message = format!("--grace must be less than half of the TTL, which is {half}");
+            let half = duration::human(limit / 2);
+            let message = format!("--grace must be less than half of {name}, which is {half}");
             Err(Failure::new(HOLD_FAILED, message))
         }
     }

@@ -1,6 +1,9 @@
 //! Supervises the running command: its lease, its signals and its end.
 
-use std::{ffi::OsString, io, pin::Pin, process::ExitStatus, time::Duration};
+use std::{
+    ffi::OsString, io, os::unix::process::ExitStatusExt as _, pin::Pin, process::ExitStatus,
+    time::Duration,
+};
 
 use fencepost::{BootClock, BootInstant, Client, Clock as _, HeldLock};
 use rustix::process::{Pid, Signal};
@@ -10,7 +13,9 @@ use super::command::CommandProcesses;
 use super::grant_end::{self, GrantEnd};
 use super::job_control::JobControl;
 use super::locks::Locks;
-use super::signals::Signals;
+use super::maximum::{Maximum, RELEASE_DELAY};
+use super::signals::{Signals, TERMINATING};
+use super::stop_warning::StopWarning;
 use super::terminal::Terminal;
 use super::watchdog::Watchdog;
 use super::{orphans, print_notice};
@@ -26,7 +31,7 @@ const WATCHDOG_MARGIN: Duration = Duration::from_millis(50);
 enum CommandEnd {
     /// It exited, or a signal of another process ended it.
     Exited(ExitStatus),
-    /// It was terminated, because a lease could not be renewed, as this text explains.
+    /// It was terminated, because a lease could not be renewed or the maximum was near, as this text explains.
     Terminated(String),
     /// It was killed, because the lease was lost for this reason.
     Killed(String),
@@ -40,10 +45,12 @@ pub(super) async fn run(
     client: &Client,
     locks: &Locks,
     grace: Duration,
+    maximum: Maximum,
     terminal: Option<Terminal>,
     signals: &mut Signals,
 ) -> Result<exit::CommandResult, Failure> {
-    let supervisor = Supervisor::start(command, client, locks, grace, terminal, signals).await;
+    let supervisor =
+        Supervisor::start(command, client, locks, grace, maximum, terminal, signals).await;
     let mut supervisor = match supervisor {
         Ok(supervisor) => supervisor,
         Err(error) => return Ok(Err(cannot_run(&error))),
@@ -58,6 +65,9 @@ pub(super) async fn run(
     supervisor.watchdog.stop().await;
     if !supervisor.processes.is_empty() {
         return Err(still_running(&locks.names(), supervisor.processes.group));
+    }
+    if maximum.is_reached() {
+        tokio::time::sleep(RELEASE_DELAY).await;
     }
     Ok(match end {
         Ok(CommandEnd::Exited(status)) => exit_status(status),
@@ -108,6 +118,7 @@ struct Supervisor<'a> {
     processes: CommandProcesses,
     locks: &'a Locks,
     grace: Duration,
+    maximum: Maximum,
     watchdog: Watchdog,
     signals: &'a mut Signals,
     /// Completes when the cluster has ended a grant.
@@ -126,6 +137,7 @@ impl<'a> Supervisor<'a> {
         client: &Client,
         locks: &'a Locks,
         grace: Duration,
+        maximum: Maximum,
         terminal: Option<Terminal>,
         signals: &'a mut Signals,
     ) -> io::Result<Self> {
@@ -136,7 +148,7 @@ impl<'a> Supervisor<'a> {
             .first_to_end()
             .safe_until()
             .map_or_else(|| BootClock.now(), |until| watchdog_deadline(locks, until));
-        let watchdog = match Watchdog::start(&processes, deadline) {
+        let watchdog = match Watchdog::start(&processes, deadline.min(maximum.end)) {
             Ok(watchdog) => watchdog,
             Err(error) => {
                 processes.kill().await;
@@ -154,6 +166,7 @@ impl<'a> Supervisor<'a> {
             processes,
             locks,
             grace,
+            maximum,
             watchdog,
             signals,
             grant_end: Box::pin(grant_end::wait_for_any_end(client.clone(), locks)),
@@ -169,6 +182,9 @@ impl<'a> Supervisor<'a> {
         // `is_terminating` ends when the leases are renewed after all.
         let (mut is_terminating, mut termination_reason) = (false, None);
         let mut known_until = None;
+        let mut near_maximum = BootClock.sleep_until(self.maximum.end.minus(self.grace));
+        let mut is_near_maximum = false;
+        let stop_warning = StopWarning::start(self.processes.group, locks.names());
         loop {
             tokio::select! {
                 // After a pause of this process, check the lease first.
@@ -182,10 +198,22 @@ impl<'a> Supervisor<'a> {
                     return Ok(CommandEnd::Killed(end.to_string()));
                 }
                 ended = self.processes.wait() => {
-                    return ended.map(|status| match termination_reason {
+                    let status = ended?;
+                    // The watchdog has the same deadline, and may be faster.
+                    if status.signal() == Some(Signal::KILL.as_raw()) && self.maximum.is_reached() {
+                        return Ok(self.kill_at_maximum().await);
+                    }
+                    return Ok(match termination_reason {
+                        _ if is_near_maximum => CommandEnd::Terminated(self.maximum.reason(&locks.names())),
                         Some(reason) if is_terminating || !status.success() => CommandEnd::Terminated(reason),
                         _ => CommandEnd::Exited(status),
                     });
+                }
+                () = BootClock.sleep_until(self.maximum.end) => return Ok(self.kill_at_maximum().await),
+                () = &mut near_maximum, if !is_near_maximum => {
+                    is_near_maximum = true;
+                    self.processes.include_daemons();
+                    self.signal_command(Signal::TERM);
                 }
                 lock = &mut running_out, if !is_terminating => {
                     is_terminating = true;
@@ -203,9 +231,9 @@ impl<'a> Supervisor<'a> {
                 }
                 signal = self.signals.recv() => match &mut self.job_control {
                     Some(job_control) => job_control.handle_signal(signal, self.signals),
-                    None => self.processes.signal(signal),
+                    None => self.signal_command(signal),
                 },
-                _ = self.children.recv() => self.handle_child_change(),
+                _ = self.children.recv() => self.handle_child_change(&stop_warning),
                 Some(event) = async { Some(self.job_control.as_mut()?.next_event().await) } => {
                     if let Some(job_control) = &mut self.job_control {
                         job_control.handle(&event, self.signals);
@@ -215,15 +243,29 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    fn handle_child_change(&mut self) {
+    fn handle_child_change(&mut self, stop_warning: &StopWarning) {
         let relay = self.job_control.as_ref().and_then(JobControl::relay_pid);
         let children = [Some(self.processes.group), self.watchdog.pid(), relay];
         orphans::reap(&children.into_iter().flatten().collect::<Vec<_>>());
-        if let Some(job_control) = &mut self.job_control
-            && let Some(signal) = self.processes.stop_signal()
+        let job_control = self.job_control.as_mut();
+        if let Some(signal) = self.processes.stop_signal()
+            && !job_control.is_some_and(|control| control.handle_stop(signal, self.signals))
         {
-            job_control.handle_stop(signal, self.signals);
+            stop_warning.report_first_process();
         }
+    }
+
+    fn signal_command(&self, signal: Signal) {
+        self.processes.signal(signal);
+        if TERMINATING.contains(&signal) {
+            // A stopped process handles them only after SIGCONT.
+            self.processes.signal(Signal::CONT);
+        }
+    }
+
+    async fn kill_at_maximum(&mut self) -> CommandEnd {
+        self.processes.kill().await;
+        CommandEnd::Killed(self.maximum.reason(&self.locks.names()))
     }
 
     /// Asks the command to end, because the lease of `lock` runs out. Returns the reason, for the last message.
@@ -238,14 +280,12 @@ impl<'a> Supervisor<'a> {
             "cannot renew the lease of {resource}, which ends in {remaining}: terminating the command\n  {cause}"
         ));
         self.processes.include_daemons();
-        self.processes.signal(Signal::TERM);
-        // A stopped process handles SIGTERM only after SIGCONT.
-        self.processes.signal(Signal::CONT);
+        self.signal_command(Signal::TERM);
         format!("the lease of {resource} could not be renewed: {cause}")
     }
 
     async fn extend_deadline(&mut self, safe_until: BootInstant) {
-        let deadline = watchdog_deadline(self.locks, safe_until);
+        let deadline = watchdog_deadline(self.locks, safe_until).min(self.maximum.end);
         if self.watchdog.set_deadline(deadline).await.is_ok() {
             return;
         }
@@ -268,6 +308,7 @@ impl<'a> Supervisor<'a> {
             biased;
             _ = self.locks.lost() => {}
             _ = &mut self.grant_end => {}
+            () = BootClock.sleep_until(self.maximum.end) => {}
             () = ended => return,
         }
         self.processes.kill().await;
