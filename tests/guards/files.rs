@@ -5,7 +5,7 @@ use std::{
     io::{BufRead as _, BufReader},
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use fencepost_guards::{
@@ -13,7 +13,8 @@ use fencepost_guards::{
     fenced::{ApplyError, FencedResource},
     file::{Damage, FileError, FileStore},
 };
-use fencepost_testing::{binary::rerun_test, process::Process, scratch};
+use fencepost_testing::{binary::rerun_test, process::Process, scratch, waiting::TIMEOUT};
+use futures_util::future::join_all;
 
 use crate::fixtures::{resource, rules, sequencer, sequencer_for};
 
@@ -211,17 +212,22 @@ async fn a_process_stopped_under_the_lock_makes_others_fail_and_not_hang() {
         .collect();
     let fenced = FencedResource::new(store.clone(), rules());
     let account = resource("account/1");
-    let failed = fenced
-        .apply(&account, b"six", &sequencer(6))
-        .await
-        .unwrap_err();
-    let ApplyError::Store(failed) = failed else {
-        panic!("{failed}")
-    };
-    assert!(
-        matches!(failed, FileError::Busy { .. }) && failed.may_retry(),
-        "{failed}"
-    );
+    let six = sequencer(6);
+    // If their timeouts added up, these writers would take a minute.
+    let writers = join_all((0..2_000).map(|_| fenced.apply(&account, b"six", &six)));
+    for result in tokio::time::timeout(TIMEOUT, writers).await.unwrap() {
+        let Err(ApplyError::Store(failed)) = result else {
+            panic!("{result:?}")
+        };
+        assert!(
+            matches!(failed, FileError::Busy { .. }) && failed.may_retry(),
+            "{failed}"
+        );
+    }
+    // A later writer gets its whole timeout.
+    let started = Instant::now();
+    fenced.apply(&account, b"six", &six).await.unwrap_err();
+    assert!(started.elapsed() >= Duration::from_millis(30));
     // Reading needs no lock.
     let (value, _) = store.read(&account).await.unwrap().unwrap();
     assert_eq!(value, b"five");

@@ -36,7 +36,7 @@ pub enum FileError {
         damage: Damage,
     },
     /// Another process held the lock for too long.
-    #[error("{} is locked by another process; nothing was written, try again", path.display())]
+    #[error("{} is locked by another process, which may be paused; nothing was written, try again", path.display())]
     Busy {
         /// The lock file.
         path: PathBuf,

@@ -12,8 +12,8 @@
 //! - A crash leaves the old value or the new one, and possibly a temporary file, which the next write or the
 //!   next [`FileStore::open`] removes.
 //! - The kernel releases the lock of a process that dies. If a process is *stopped* while it holds the lock,
-//!   others fail with [`FileError::Busy`] after [`LOCK_TIMEOUT`]. The lock only makes a write atomic; the
-//!   token decides who may write.
+//!   others fail with [`FileError::Busy`] after [`LOCK_TIMEOUT`], also for resources that only share the lock
+//!   file. The lock only makes a write atomic; the token decides who may write.
 //! - An accepted write is on disk.
 //!
 //! The file name is the percent-encoded resource name with the suffix `.value`; a long name is split into

@@ -3,7 +3,10 @@
 use std::{
     fs::{self, File, TryLockError},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -25,9 +28,18 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Debug, Clone)]
 pub(crate) struct WriteLocks {
     directory: Arc<PathBuf>,
-    in_process: Arc<[Arc<Mutex<()>>]>,
+    in_process: Arc<[TaskQueue]>,
     /// How long to wait for a lock that another process holds.
     timeout: Duration,
+}
+
+/// The tasks of this process that want one lock. Only the first one polls it.
+#[derive(Debug, Default)]
+struct TaskQueue {
+    /// How many times a task has waited [`RETRY_INTERVAL`] for another process.
+    retries: AtomicU64,
+    /// Held by the first task. Has the value of `retries` when this process last got the lock.
+    first: Arc<Mutex<u64>>,
 }
 
 /// The right to write the files of one lock, until it is dropped.
@@ -35,7 +47,7 @@ pub(crate) struct WriteLock {
     /// Closing the file releases its lock.
     _file: File,
     temporary_path: PathBuf,
-    _in_process: OwnedMutexGuard<()>,
+    _in_process: OwnedMutexGuard<u64>,
 }
 
 impl WriteLock {
@@ -62,7 +74,7 @@ impl WriteLocks {
         if let Some(parent) = root.parent().filter(needs_sync) {
             sync_directory(parent)?;
         }
-        let in_process = (0..LOCKS).map(|_| Arc::default()).collect();
+        let in_process = (0..LOCKS).map(|_| TaskQueue::default()).collect();
         let locks = Self {
             directory: Arc::new(directory),
             in_process,
@@ -100,14 +112,30 @@ impl WriteLocks {
     }
 
     /// Waits for the lock of a resource's file.
+    ///
+    /// While earlier tasks poll in vain, the timeout runs for all. Otherwise, behind a paused process, the tenth task would
+    /// fail after ten timeouts. A wait in a queue that moves does not count.
     pub(crate) async fn acquire(&self, resource: &ResourceName) -> Result<WriteLock, FileError> {
         let number = lock_number(resource, MAY_IGNORE_CASE);
-        let in_process = self.in_process[number as usize].clone().lock_owned().await;
+        let queue = &self.in_process[number as usize];
+        let retries = || queue.retries.load(Ordering::Relaxed);
+        let at_arrival = retries();
+        let mut at_last_success = queue.first.clone().lock_owned().await;
+        let in_vain = u32::try_from(retries() - at_arrival.max(*at_last_success));
+        let waited = RETRY_INTERVAL * in_vain.unwrap_or(u32::MAX);
         let path = self.lock_path(number);
+        let attempt = |is_retry| {
+            queue
+                .retries
+                .fetch_add(u64::from(is_retry), Ordering::Relaxed);
+            try_lock(&path)
+        };
+        let file = poll(&path, self.timeout.saturating_sub(waited), attempt).await?;
+        *at_last_success = retries();
         Ok(WriteLock {
-            _file: poll(&path, self.timeout, || try_lock(&path)).await?,
+            _file: file,
             temporary_path: self.temporary_path(number),
-            _in_process: in_process,
+            _in_process: at_last_success,
         })
     }
 
@@ -131,17 +159,19 @@ fn lock_number(resource: &ResourceName, may_ignore_case: bool) -> u32 {
     hash % LOCKS
 }
 
-/// Repeats an attempt to lock `path` until it succeeds, or the time is over.
+/// Repeats an attempt to lock `path` until it succeeds, or the time is over. Its argument is true for a retry.
 pub(super) async fn poll(
     path: &Path,
     timeout: Duration,
-    attempt: impl Fn() -> Result<Option<File>, FileError>,
+    attempt: impl Fn(bool) -> Result<Option<File>, FileError>,
 ) -> Result<File, FileError> {
-    for _ in 0..=timeout.as_millis() / RETRY_INTERVAL.as_millis() {
-        if let Some(file) = attempt()? {
+    for retry in 0..=timeout.as_millis() / RETRY_INTERVAL.as_millis() {
+        if retry > 0 {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        if let Some(file) = attempt(retry > 0)? {
             return Ok(file);
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
     }
     Err(FileError::Busy { path: path.into() })
 }

@@ -1,4 +1,4 @@
-//! `fencepost guard write` with kills, failing disks, power cuts and other users.
+//! `fencepost guard write` with kills, pauses, failing disks, power cuts and other users.
 
 use std::{fs, process::Stdio};
 
@@ -6,14 +6,19 @@ use fencepost_testing::{
     disk::{Disk, Loss},
     process::Process,
     rng::Rng,
+    running::Running,
     scratch,
     size::short_or_full,
     waiting::wait_until,
 };
+use futures_util::future::join_all;
+use rustix::process::Signal;
 
 use crate::guarded_file::{GuardedFile, LOCK};
 
 const WRITE_NEW: &str = "$WRITE report -- echo new";
+/// Limits `strace` to the calls of the guard.
+const PATHS: &str = "-P $PWD -P $PWD/.report.fencepost-new -P $PWD/.report.fencepost-lock";
 
 /// Checks a file whose write with token 6 was interrupted, and that the next holder can write it.
 async fn check_recovery(file: &GuardedFile, is_acknowledged: bool) {
@@ -35,9 +40,8 @@ async fn fail_each(call: &str, fault: &str) -> Vec<Option<i32>> {
             "-e trace=/^{call} -e inject=/^{call}:{fault}:when={}",
             codes.len() + 1
         );
-        let paths = "-P $PWD -P $PWD/.report.fencepost-new -P $PWD/.report.fencepost-lock";
         let run = file
-            .run(6, &format!("exec strace {paths} {inject} {WRITE_NEW}"))
+            .run(6, &format!("exec strace {PATHS} {inject} {WRITE_NEW}"))
             .await;
         if let Some(code) = run.code {
             assert_eq!(file.content() == "new\n", matches!(code, 0 | 5));
@@ -127,15 +131,50 @@ async fn each_check_shares_a_lock_with_its_rename() {
     assert!(steps.starts_with(expected), "{steps}");
 }
 
-#[tokio::test]
-async fn a_writer_that_is_paused_under_the_lock_makes_others_give_up() {
+/// Stops a writer after the `nth` such call, and runs the next holder.
+async fn pause_after(call: &str, nth: u32, is_under_lock: bool) {
     let directory = scratch::in_memory();
     let file = GuardedFile::create(directory.path()).await;
-    let run = file
-        .expect(4, 6, &format!("flock {LOCK} {WRITE_NEW}"))
-        .await;
-    run.assert_reports("locked by another process");
-    file.assert_only("old\n");
+    let inject = format!("-e trace=/^{call} -e inject=/^{call}:signal=STOP:when={nth}");
+    // With -D, the writer is the process that the test has started.
+    let script = format!("exec strace -D {PATHS} {inject} {WRITE_NEW}");
+    let mut paused = Running::start(&mut file.shell(6, &script));
+    paused.wait_for("stopped by SIGSTOP");
+    let next = "$WRITE report -- echo next";
+    if is_under_lock {
+        let run = file.expect(4, 7, next).await;
+        run.assert_reports("locked by another process, which may be paused");
+        run.assert_reports(&format!("{LOCK}` shows the process"));
+        assert_ne!(file.content(), "next\n");
+        paused.signal(Signal::CONT);
+        assert_eq!(paused.end().code(), Some(0));
+        file.expect(0, 7, next).await;
+    } else {
+        file.expect(0, 7, next).await;
+        paused.signal(Signal::CONT);
+        assert_eq!(paused.end().code(), Some(3));
+    }
+    file.assert_only("next\n");
+}
+
+#[tokio::test]
+async fn a_writer_that_is_paused_under_the_lock_makes_others_give_up() {
+    let raising = [
+        ("flock", 1),
+        ("write", 1),
+        ("fsync", 1),
+        ("rename", 1),
+        ("fsync", 2),
+    ];
+    let replacing = [("flock", 2), ("rename", 2), ("fsync", 4)];
+    let steps = raising.into_iter().chain(replacing);
+    join_all(steps.map(|(call, nth)| pause_after(call, nth, true))).await;
+}
+
+#[tokio::test]
+async fn a_writer_that_is_paused_at_its_new_content_delays_no_other() {
+    pause_after("write", 2, false).await;
+    pause_after("fsync", 3, false).await;
 }
 
 #[tokio::test]

@@ -78,7 +78,7 @@ impl Target {
 
     /// Waits for the file's lock. Closing the result releases it.
     pub(super) async fn lock(&self) -> Result<File, FileError> {
-        write_lock::poll(&self.lock, LOCK_TIMEOUT, || self.try_lock()).await
+        write_lock::poll(&self.lock, LOCK_TIMEOUT, |_| self.try_lock()).await
     }
 
     pub(super) fn try_lock(&self) -> Result<Option<File>, FileError> {
