@@ -354,3 +354,26 @@ def test_racing_holders_lose_no_update(client):
     with ThreadPoolExecutor(3) as pool:
         acknowledged = sum(pool.map(lambda _: is_acknowledged(deposit, client, Lease(next(tokens)), 1), range(500)))
     assert int(client.hget(KEY, "balance")) == acknowledged
+
+
+@pytest.mark.parametrize("step", ["between calls", "in a request", "in MULTI", "before a large reply", "in WAIT"])
+def test_a_frozen_holder_delays_no_other(client, step):
+    node = client.get_redis_connection(client.get_node_from_key(MARK)) if hasattr(client, "get_node_from_key") else client
+    fenced(client, Lease(5), [KEY], ["SET", KEY, bytes(8 << 20)])
+    frozen = node.connection_pool.make_connection()
+    call = b"".join(frozen.pack_command("EVAL", SCRIPT, 2, MARK, KEY, "prod", "a", 5, 2, "GET", KEY))
+    sent = {
+        "between calls": b"",
+        "in a request": call[:-5],
+        "in MULTI": b"MULTI\r\n" + call,
+        "before a large reply": call,
+        "in WAIT": call + b"WAIT 9 0\r\n",
+    }
+    try:
+        frozen.send_packed_command([b"PING\r\n" + sent[step]])
+        assert frozen.can_read(timeout=60)
+        assert fenced(client, Lease(6), [KEY], ["SET", KEY, "next"]) == [b"OK"]
+        with refused("^FENCESTALE"):
+            fenced(client, Lease(5), [KEY], ["SET", KEY, "late"])
+    finally:
+        frozen.disconnect()

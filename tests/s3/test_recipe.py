@@ -1,7 +1,10 @@
 """The recipe of docs/guards/objects.md alone. recipe.rs starts the server."""
 
 import io
+import socket
+import time
 import uuid
+from urllib.parse import urlsplit
 
 import pytest
 from holder import BUCKET, Lease, connect
@@ -50,6 +53,23 @@ def test_a_holder_that_is_paused_before_any_put_is_refused(holder, put):
     with pytest.raises(StaleTokenError, match="6 is required"):
         append(older)
     assert read(older) == b"6"
+
+
+def test_a_holder_that_is_frozen_inside_a_conditional_put_delays_the_next_until_the_store_gives_up(holder):
+    older = holder(5)
+    append(older)
+    pointer = {"Bucket": BUCKET, "Key": older.key}
+    url = urlsplit(older.s3.generate_presigned_url("put_object", pointer))
+    etag = older.s3.head_object(**pointer)["ETag"]
+    headers = f"Host: {url.netloc}\r\nIf-Match: {etag}\r\nContent-Length: 100\r\nExpect: 100-continue\r\n"
+    with socket.create_connection((url.hostname, url.port), timeout=60) as frozen:
+        started = time.monotonic()
+        frozen.sendall(f"PUT {url.path}?{url.query} HTTP/1.1\r\n{headers}\r\n".encode())
+        assert frozen.recv(100).startswith(b"HTTP/1.1 100")
+        append(holder(6))
+        # MinIO locks the object while it waits for the body, by default for 30 s.
+        assert 25 < time.monotonic() - started < 90
+    assert read(older) == b"56"
 
 
 def test_without_the_condition_a_paused_holder_overwrites_an_update(holder):

@@ -10,10 +10,11 @@ use std::{
 use axum::{Router, body::Body as Pieces, extract::Request, response::Response, routing::post};
 use bytes::Bytes;
 use fencepost_guards::context;
+use fencepost_testing::waiting::TIMEOUT;
 use http_body::{Body, Frame};
 use http_body_util::BodyExt as _;
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::timeout};
 
 use crate::fixtures::sequencer;
 
@@ -98,4 +99,28 @@ async fn a_refused_request_is_answered_before_its_body_came() {
     let answer = client.request(request).await.unwrap();
     assert_eq!(answer.status(), 400);
     drop(feed);
+}
+
+#[tokio::test]
+async fn a_caller_that_stalls_in_its_body_delays_no_other() {
+    let echo = async |request: Request| Response::new(Pieces::new(Echo(request.into_body())));
+    let served = TestServer::axum(Router::new().route("/", post(echo)).layer(layer())).await;
+    let mut stalled = Vec::new();
+    // gRPC uses HTTP/2, where these calls also share a connection.
+    for (is_http2, token) in [(false, 5), (true, 7)] {
+        let client = Client::builder(TokioExecutor::new())
+            .http2_only(is_http2)
+            .build_http();
+        for (token, status) in [(token, 200), (token + 1, 200), (token, 409)] {
+            let (feed, fed) = mpsc::channel(1);
+            let mut request = http::Request::post(served.url("/"));
+            for (name, value) in sequencer_headers(&sequencer(token)) {
+                request = request.header(name, value);
+            }
+            let answer = client.request(request.body(ChannelBody(fed)).unwrap());
+            let answer = timeout(TIMEOUT, answer).await.unwrap().unwrap();
+            assert_eq!(answer.status(), status);
+            stalled.push((feed, answer));
+        }
+    }
 }
