@@ -8,6 +8,9 @@ const (
 	maxTTL     = 24 * time.Hour
 	maxWait    = 24 * time.Hour
 	maxTimeout = 24 * time.Hour
+
+	// A maximum hold lowers the default TTL no further, or a slow grant could expire before it arrives.
+	minDefaultTTL = 2 * time.Second
 )
 
 // An Option changes how [Client.Hold] and its variants acquire a lock.
@@ -17,13 +20,14 @@ type holdOptions struct {
 	ttl, wait       time.Duration
 	atLeast, atMost time.Duration
 	timeout         time.Duration // 0 means that of the client
+	hasTTL          bool
 	election        bool
 	resumes         bool
 }
 
 // WithTTL sets how long the lease lasts without a renewal, and thus how long a crashed holder blocks
-// the resource: 100 ms to 24 h. The default is 30 s.
-func WithTTL(ttl time.Duration) Option { return func(o *holdOptions) { o.ttl = ttl } }
+// the resource: 100 ms to 24 h. The default is 30 s, or a shorter [WithAtMost], but at least 2 s.
+func WithTTL(ttl time.Duration) Option { return func(o *holdOptions) { o.ttl, o.hasTTL = ttl, true } }
 
 // WithWait sets how long [Client.Hold] waits in the queue: up to 24 h. By default, it does not wait.
 func WithWait(wait time.Duration) Option { return func(o *holdOptions) { o.wait = wait } }
@@ -37,7 +41,7 @@ func WithAtLeast(atLeast time.Duration) Option { return func(o *holdOptions) { o
 
 // WithAtMost takes the lock from work that runs for this long: the client cancels its context with
 // the cause [ErrLost], and releases the lock 100 ms later, even if the work still runs. It must not
-// be below the minimum; 0 means no maximum. See also [Lease.MoveAtMost].
+// be below the minimum; 0 means no maximum. It lowers the default of [WithTTL]. See also [Lease.MoveAtMost].
 func WithAtMost(atMost time.Duration) Option { return func(o *holdOptions) { o.atMost = atMost } }
 
 // WithTimeout replaces [Config.Timeout] for all that one hold waits for: the acquisition,
@@ -67,6 +71,9 @@ func (o *holdOptions) apply(options []Option) error {
 		return invalid("atLeast", "must be 100ms to 24h, not %v", o.atLeast)
 	case o.atMost != 0 && o.atMost < max(o.atLeast, time.Millisecond):
 		return invalid("atMost", "must be at least %v, not %v", max(o.atLeast, time.Millisecond), o.atMost)
+	}
+	if !o.hasTTL && o.atMost != 0 {
+		o.ttl = min(o.ttl, max(o.atMost, minDefaultTTL))
 	}
 	o.ttl = max(o.ttl, o.atLeast)
 	return nil

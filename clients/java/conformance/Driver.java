@@ -383,7 +383,10 @@ public final class Driver {
     }
 
     private HoldOptions options() {
-      HoldOptions options = HoldOptions.defaults().withTtl(duration("ttl_ms"));
+      HoldOptions options = HoldOptions.defaults();
+      if (fields.has("ttl_ms")) {
+        options = options.withTtl(duration("ttl_ms"));
+      }
       if (fields.has("at_least_ms")) {
         options = options.withAtLeast(duration("at_least_ms"));
       }

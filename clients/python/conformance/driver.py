@@ -65,14 +65,14 @@ class StuckListener:
         raise RuntimeError("this listener fails on purpose")
 
 
-def options(ttl_ms, **fields):
+def options(**fields):
     """Returns the arguments of a hold. A command may have fields for other kinds of hold."""
     names = [
         name
-        for name in ("wait", "at_least", "at_most", "timeout")
+        for name in ("ttl", "wait", "at_least", "at_most", "timeout")
         if fields.get(f"{name}_ms") is not None
     ]
-    return {"ttl": ttl_ms / 1000} | {name: fields[f"{name}_ms"] / 1000 for name in names}
+    return {name: fields[f"{name}_ms"] / 1000 for name in names}
 
 
 def is_valid(lease):

@@ -27,6 +27,8 @@ import { TRANSPORT, type Transport } from "./transport.js";
 import { checkOptions, checkSignal, TTL_MS_MIN, validDuration, validName } from "./validate.js";
 
 const TTL_MS_DEFAULT = 30_000;
+/** With a lower default, a slow grant could expire before it arrives. */
+const TTL_MS_DEFAULT_MIN = 2000;
 /** How long a hold that has failed, or has lost its lease, waits for its release. */
 const FAILED_WAIT_MS = 2000;
 const ELECT_OPTIONS = ["ttlMs", "atLeastMs", "atMostMs", "timeoutMs", "signal"] as const;
@@ -37,7 +39,10 @@ export interface CallOptions {
 }
 
 export interface ElectOptions extends CallOptions {
-  /** How long the lock outlasts a crash of this process: 100 ms to 24 h, by default 30 s. */
+  /**
+   * How long the lock outlasts a crash of this process: 100 ms to 24 h. The default is 30 s, or a shorter `atMostMs`,
+   * but at least 2 s.
+   */
   ttlMs?: number | undefined;
   /** Keeps the lock for so long after the work has started, even if it ends earlier or crashes: 100 ms to 24 h. */
   atLeastMs?: number | undefined;
@@ -428,10 +433,12 @@ function timesOf({ ttlMs, atLeastMs, atMostMs, timeoutMs }: ElectOptions): HoldT
   const optional = (field: string, ms: unknown, min: number) =>
     ms === undefined ? undefined : validDuration(field, ms, min);
   const least = optional("atLeastMs", atLeastMs, TTL_MS_MIN);
+  const most = optional("atMostMs", atMostMs, atLeastMs ?? TTL_MS_MIN);
+  const defaultTtlMs = Math.min(TTL_MS_DEFAULT, Math.max(most ?? Infinity, TTL_MS_DEFAULT_MIN));
   return {
-    ttlMs: Math.max(validDuration("ttlMs", ttlMs ?? TTL_MS_DEFAULT, TTL_MS_MIN), least ?? 0),
+    ttlMs: Math.max(validDuration("ttlMs", ttlMs ?? defaultTtlMs, TTL_MS_MIN), least ?? 0),
     atLeastMs: least,
-    atMostMs: optional("atMostMs", atMostMs, atLeastMs ?? TTL_MS_MIN),
+    atMostMs: most,
     timeoutMs: optional("timeoutMs", timeoutMs, 1),
   };
 }

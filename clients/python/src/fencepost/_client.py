@@ -107,7 +107,7 @@ class Client:
         self,
         resource: str,
         *,
-        ttl: Duration = 30,
+        ttl: Duration | None = None,
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
@@ -117,7 +117,8 @@ class Client:
 
         Args:
             resource: What to lock: a name of 1 to 160 characters.
-            ttl: The seconds that the lease lasts without a renewal: 0.1 to 86,400.
+            ttl: The seconds that the lease lasts without a renewal: 0.1 to 86,400. The default is
+                30, or a shorter `at_most`, but at least 2.
             wait: The seconds to wait in the queue if the lock is not free: up to 86,400.
             at_least: The seconds that the lock stays held after the block has started, even if it
                 ends earlier or the process crashes: 0.1 to 86,400. It raises a lower `ttl`.
@@ -134,7 +135,7 @@ class Client:
         resource: str,
         slots: int,
         *,
-        ttl: Duration = 30,
+        ttl: Duration | None = None,
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
@@ -154,7 +155,7 @@ class Client:
         self,
         resources: Iterable[str],
         *,
-        ttl: Duration = 30,
+        ttl: Duration | None = None,
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
@@ -172,7 +173,7 @@ class Client:
         self,
         resource: str,
         *,
-        ttl: Duration = 30,
+        ttl: Duration | None = None,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
@@ -187,7 +188,7 @@ class Client:
         self,
         ticket: str,
         *,
-        ttl: Duration = 30,
+        ttl: Duration | None = None,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
@@ -222,7 +223,7 @@ class Client:
         self,
         resource: str | Callable[..., str],
         *,
-        ttl: Duration = 30,
+        ttl: Duration | None = None,
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
@@ -235,7 +236,7 @@ class Client:
         self,
         resource: str | Callable[..., str],
         *,
-        ttl: Duration = 30,
+        ttl: Duration | None = None,
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,
@@ -247,7 +248,7 @@ class Client:
         self,
         resource: str | Callable[..., str],
         *,
-        ttl: Duration = 30,
+        ttl: Duration | None = None,
         wait: Duration = 0,
         at_least: Duration | None = None,
         at_most: Duration | None = None,

@@ -29,7 +29,7 @@ class GroupHold(BaseHold[LeaseGroup]):
         self,
         client: Owner,
         resources: Iterable[str],
-        ttl: float | timedelta,
+        ttl: float | timedelta | None,
         wait: float,
         limits: Limits | None = None,
     ) -> None:

@@ -40,7 +40,7 @@ class BaseHold(ABC, Generic[T]):
         self,
         client: Owner,
         name: str,
-        ttl: float | timedelta,
+        ttl: float | timedelta | None,
         wait: float,
         limits: Limits | None = None,
     ) -> None:
@@ -48,8 +48,7 @@ class BaseHold(ABC, Generic[T]):
         self._runtime = client._runtime
         self._name = name
         self._limits = limits or Limits()
-        # The minimum hold must survive a crash.
-        self._ttl = max(_validate.seconds("ttl", ttl, 0.1), self._limits.at_least)
+        self._ttl = self._limits.choose_ttl(ttl)
         self._wait = wait
         self._timeout = self._limits.timeout or self._runtime.timeout
         # Has an item from the start of the block until the first release. `pop` is atomic.
@@ -254,7 +253,7 @@ class Hold(BaseHold[Lease]):
         self,
         client: Owner,
         resource: str,
-        ttl: float | timedelta,
+        ttl: float | timedelta | None,
         wait: float,
         limits: Limits | None = None,
     ) -> None:

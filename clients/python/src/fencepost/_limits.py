@@ -11,6 +11,9 @@ from ._promise import Promise
 Duration = float | timedelta
 
 _AT_MOST_MAX = 365 * _validate.SECONDS_MAX
+_DEFAULT_TTL = 30
+# With a lower default, a slow grant could expire before it arrives.
+_DEFAULT_TTL_MIN = 2
 
 
 @dataclass
@@ -42,6 +45,12 @@ class Limits:
             reason = f"must not be below at_least ({limits.at_least} s), but is {limits.at_most} s"
             raise InvalidArgumentError("at_most", reason)
         return limits
+
+    def choose_ttl(self, ttl: Duration | None) -> float:
+        """The minimum must survive a crash, and a default TTL should not outlast the maximum."""
+        if ttl is None:
+            ttl = min(_DEFAULT_TTL, max(self.at_most, _DEFAULT_TTL_MIN))
+        return max(_validate.seconds("ttl", ttl, 0.1), self.at_least)
 
     def move_maximum(self, at_most: Duration) -> None:
         self.moved = _clock.now(), _validate.seconds("at_most", at_most, 0, _AT_MOST_MAX)

@@ -25,7 +25,9 @@ _REASONS = {
 
 
 class ResumeHold(Hold):
-    def __init__(self, client: Owner, ticket: str, ttl: float | timedelta, limits: Limits) -> None:
+    def __init__(
+        self, client: Owner, ticket: str, ttl: float | timedelta | None, limits: Limits
+    ) -> None:
         self._ticket = Ticket.parse(ticket)
         super().__init__(client, self._ticket.resource, ttl, 0, limits)
 

@@ -47,7 +47,7 @@ class SlotHold(Hold):
         client: Owner,
         resource: str,
         slots: int,
-        ttl: float | timedelta,
+        ttl: float | timedelta | None,
         wait: float,
         limits: Limits | None = None,
     ) -> None:

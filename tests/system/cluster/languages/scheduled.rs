@@ -21,7 +21,11 @@ pub(super) async fn scheduled_jobs(language: Language) {
     let fixture = &Fixture::with_nodes(language, 1).await;
     minimum(fixture).await;
     if language.has_maximum_hold() {
-        maximum(fixture).await;
+        tokio::join!(
+            maximum(fixture),
+            the_maximum_lowers_the_default_ttl(fixture),
+            a_lowered_ttl_is_renewed(fixture)
+        );
     }
     the_lease_covers_the_minimum_from_the_start(fixture).await;
     closing_keeps_the_minimum(fixture).await;
@@ -48,7 +52,8 @@ pub(super) async fn maximum(fixture @ Fixture { driver, .. }: &Fixture<impl Back
     join_all(moves).await;
 }
 
-/// Starts a hold of any kind with these further fields. Returns its id, and the resources that it locks.
+/// Starts a hold of any kind with these further fields, of which `null` omits one. Returns its id, and the resources
+/// that it locks.
 fn request(driver: &Driver, op: &str, mut fields: Value) -> (String, Vec<String>) {
     let id = unique("job");
     let resources = match op {
@@ -61,6 +66,10 @@ fn request(driver: &Driver, op: &str, mut fields: Value) -> (String, Vec<String>
         let fields = fields.as_object_mut().unwrap();
         fields.entry(name).or_insert(value.clone());
     }
+    fields
+        .as_object_mut()
+        .unwrap()
+        .retain(|_, value| !value.is_null());
     driver.send_with(op, &id, fields);
     (id, resources)
 }
@@ -187,6 +196,64 @@ async fn a_job_gets_a_maximum_later(
         fixture.wait_until_free(resource).await;
     }
     driver.release_lost(&id).await;
+}
+
+/// After a crash, the lock should not stay much longer than its holder could have kept it.
+async fn the_maximum_lowers_the_default_ttl(fixture @ Fixture { driver, .. }: &Fixture) {
+    let cases = [
+        (json!({"ttl_ms": null}), 30_000),
+        (json!({"ttl_ms": null, "at_most_ms": HOUR_MS}), 30_000),
+        (json!({"ttl_ms": null, "at_most_ms": 20_000}), 20_000),
+        (json!({"ttl_ms": null, "at_most_ms": 1_900}), 2_000),
+        (json!({"ttl_ms": 30_000, "at_most_ms": 20_000}), 30_000),
+        (
+            json!({"ttl_ms": null, "at_least_ms": 40_000, "at_most_ms": 50_000}),
+            40_000,
+        ),
+    ];
+    for op in ["hold", "hold_slot", "hold_all", "resume"] {
+        for (fields, ttl_ms) in &cases {
+            meets_deadline("a look at the grant", async || {
+                let (mut fields, detached) = (fields.clone(), unique("detached"));
+                if op == "resume" {
+                    fields["ticket"] = driver.new_ticket(&detached).await.into();
+                    fields["wait_ms"] = Value::Null;
+                }
+                let (id, resources) = request(driver, op, fields.clone());
+                let event = driver.next(&id).await;
+                let resource = if op == "resume" {
+                    &detached
+                } else {
+                    &resources[0]
+                };
+                let grant = fixture.inspect(resource).await.grant;
+                let grant = grant.ok_or_else(|| format!("no grant after {event}"))?;
+                assert_eq!(grant.ttl_ms, *ttl_ms, "{op} with {fields}");
+                driver.release(&id).await;
+                Ok(())
+            })
+            .await;
+        }
+    }
+}
+
+/// Otherwise, a job that moves its maximum at the last moment would have no time to renew.
+async fn a_lowered_ttl_is_renewed(fixture @ Fixture { driver, .. }: &Fixture) {
+    meets_deadline("a renewal before the maximum", async || {
+        let (id, _) = request(driver, "hold", json!({"ttl_ms": null, "at_most_ms": 3_000}));
+        driver.next(&id).await;
+        let mut rest = u64::MAX;
+        while let Some(grant) = fixture.inspect(&id).await.grant {
+            if grant.remaining_ms > rest {
+                driver.release(&id).await;
+                return Ok(());
+            }
+            rest = grant.remaining_ms;
+            sleep(Duration::from_millis(100)).await;
+        }
+        Err("the lease has ended without a renewal".into())
+    })
+    .await;
 }
 
 /// The holder may crash.

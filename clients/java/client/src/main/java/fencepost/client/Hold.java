@@ -79,7 +79,7 @@ final class Hold {
   void begin(List<Lease> result, HoldOptions options, Moment start) {
     Deadline minimum = Deadline.after(options.atLeastMs);
     var maximum = new Interval(start, options.atMostMs);
-    result.forEach(lease -> lease.begin(minimum, maximum));
+    result.forEach(lease -> lease.begin(minimum, maximum, options.lowersTtl()));
     if (maximum.remainingMs() < Renewer.TICK_MS) {
       renewer.wake();
     }

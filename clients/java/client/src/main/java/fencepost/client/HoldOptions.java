@@ -5,7 +5,14 @@ import java.time.Duration;
 
 /** How to hold a lock. Instances are immutable. */
 public final class HoldOptions {
-  final long ttlMs;
+  private static final long DEFAULT_TTL_MS = 30_000;
+
+  /** With a lower default, a slow grant could expire before it arrives. */
+  private static final long DEFAULT_TTL_MIN_MS = 2_000;
+
+  /** 0 stands for the default. */
+  private final long ttlMs;
+
   final long waitMs;
   final long atLeastMs;
   final long atMostMs;
@@ -23,10 +30,13 @@ public final class HoldOptions {
 
   /** Returns the defaults: a TTL of 30 s, no wait, and renewals until the lease is closed. */
   public static HoldOptions defaults() {
-    return new HoldOptions(30_000, 0, 0, Limits.FOREVER_MS, 0);
+    return new HoldOptions(0, 0, 0, Limits.FOREVER_MS, 0);
   }
 
-  /** Sets how long the lease lasts without a renewal: 100 ms to 24 h. */
+  /**
+   * Sets how long the lease lasts without a renewal: 100 ms to 24 h. The default is 30 s, or a
+   * shorter {@linkplain #withAtMost maximum}, but at least 2 s.
+   */
   public HoldOptions withTtl(Duration ttl) {
     long ms = Limits.check("ttl", ttl, Limits.TTL_MIN_MS, Limits.DAY_MS);
     return new HoldOptions(ms, waitMs, atLeastMs, atMostMs, timeoutMs);
@@ -49,8 +59,9 @@ public final class HoldOptions {
 
   /**
    * Limits work that hangs: this long after the grant, the lease is lost, and 100 ms later it is
-   * released. The client renews it only while it would expire before then. For several resources,
-   * the time counts from the last grant. It must not be shorter than the minimum.
+   * released. It lowers the default TTL. With a TTL of yours, the client renews the lease only
+   * while it would expire before then. For several resources, the time counts from the last grant.
+   * It must not be shorter than the minimum.
    */
   public HoldOptions withAtMost(Duration atMost) {
     long ms = Limits.check("atMost", atMost, 0, Limits.FOREVER_MS);
@@ -73,7 +84,13 @@ public final class HoldOptions {
 
   /** Returns the TTL to ask for. */
   long leaseMs() {
-    return Math.max(ttlMs, atLeastMs);
+    long defaultMs = Math.min(DEFAULT_TTL_MS, Math.max(atMostMs, DEFAULT_TTL_MIN_MS));
+    return Math.max(ttlMs == 0 ? defaultMs : ttlMs, atLeastMs);
+  }
+
+  /** Returns whether the maximum has lowered the default TTL. */
+  boolean lowersTtl() {
+    return ttlMs == 0 && atMostMs < DEFAULT_TTL_MS;
   }
 
   /** Compares the limits only when they are used, so that they can be set in any order. */

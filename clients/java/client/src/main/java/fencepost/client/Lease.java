@@ -78,6 +78,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   private transient Interval validity;
   private transient Interval limit;
+  private transient boolean hasLoweredTtl;
 
   /** The end of the minimum hold. A step of the wall clock must not shorten it. */
   private transient Deadline keepUntil = Deadline.after(0);
@@ -412,10 +413,11 @@ public final class Lease implements AutoCloseable, FencingTokens {
   }
 
   /** Starts the minimum and the maximum, just before the caller gets the lease. */
-  void begin(Deadline minimum, Interval maximum) {
+  void begin(Deadline minimum, Interval maximum, boolean loweredTtl) {
     synchronized (state) {
       keepUntil = minimum;
       limit = maximum;
+      hasLoweredTtl = loweredTtl;
     }
   }
 
@@ -497,7 +499,8 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   long untilRenewalMs() {
     synchronized (state) {
-      boolean needed = !renewing && isHeld() && validity.endsBefore(limit);
+      // A lowered TTL ends with the limit, so a late move of that would leave no time to renew.
+      boolean needed = !renewing && isHeld() && (hasLoweredTtl || validity.endsBefore(limit));
       return needed ? validity.lengthMs() / 3 - validity.start().elapsedMs() : Limits.FOREVER_MS;
     }
   }
