@@ -5,6 +5,7 @@
 //!     cargo bench --bench guards -- postgres memory  # some of them
 //!     cargo bench --bench guards -- stacks           # ORMs of other languages, only on request
 //!     cargo bench --bench guards -- required         # required fences, only on request
+//!     cargo bench --bench guards -- idle             # the idle timeout, only on request
 //!
 //! `postgres`, `mariadb` and `redis` fail if their server is not installed.
 //!
@@ -22,6 +23,7 @@
 
 mod file;
 mod http;
+mod idle;
 mod mariadb;
 mod memory;
 mod object;
@@ -67,7 +69,7 @@ fn main() {
         .filter(|argument| argument != "--bench")
         .collect();
     let names = MEASUREMENTS.map(|(name, _)| name);
-    let names = [&names[..], &["stacks", "required"]].concat();
+    let names = [&names[..], &["stacks", "required", "idle"]].concat();
     let unknown = selected.iter().find(|name| !names.contains(&name.as_str()));
     assert!(
         unknown.is_none(),
@@ -91,6 +93,9 @@ fn main() {
     }
     if selected.iter().any(|selected| selected == "required") {
         runtime.block_on(required::measure());
+    }
+    if selected.iter().any(|selected| selected == "idle") {
+        runtime.block_on(idle::measure());
     }
 }
 

@@ -59,7 +59,8 @@ const NOT_FOR_FENCES: [&str; 11] = [
 #[command(after_help = AFTER_HELP)]
 #[command(
     override_usage = "fencepost guard sql --dialect <DIALECT> --table <NAME> [OPTIONS]
-       fencepost guard sql --dialect <DIALECT> --guard-table <NAME> [--no-triggers] [--idle-timeout <TIME>]
+       fencepost guard sql --dialect <DIALECT> --guard-table <NAME> [--no-triggers]
+           [--idle-timeout <TIME>]
        fencepost guard sql --dialect <DIALECT> --guard-table <NAME> --fence-function
        fencepost guard sql --dialect <DIALECT> --guard-table <NAME> --require-fence <TABLE>
            --resource <TEMPLATE> [--exempt-inserts] [--exempt-columns <COLUMNS>] [--observe]"

@@ -1,11 +1,11 @@
-//! The trigger that limits how long a transaction may be idle after it has written to the marks.
+//! The trigger that limits how long a transaction may be idle after it has presented a token.
 //!
 //! It fires for the statement, because a refused token locks the mark without changing a row. Its settings are local,
-//! so they end exactly when the lock does: with the transaction, or at a rollback to an earlier savepoint.
+//! so they end exactly when the lock does: with the transaction, or at a rollback to an earlier savepoint. Every
+//! fence is an upsert, which would fire a trigger for INSERT OR UPDATE twice.
 //!
-//! The timeout is in the text of the function, so a change locks no table. **`check_fences.sql` reads it from there,
-//! and the Django app creates the same objects.** The schema can depend on the search path, so the steps build their
-//! statements when they run.
+//! The timeout is in the text of the function, so a change locks no table. **`check_fences.sql` reads it from there.**
+//! The schema can depend on the search path, so the steps build their statements when they run.
 
 use super::{
     super::{
@@ -19,7 +19,7 @@ use super::{
 
 const IDLE: Trigger = Trigger {
     name: "zz_fencepost_marks_idle",
-    when: "BEFORE INSERT OR UPDATE OR DELETE",
+    when: "BEFORE INSERT",
     each: "STATEMENT",
 };
 
@@ -103,17 +103,29 @@ fn before_blocking() -> String {
 
 /// Has the rules of [`migration::trigger_function`] for the owner, the privileges and the search path.
 fn create_function(millis: u128) -> String {
+    let idle = "pg_catalog.current_setting('idle_in_transaction_session_timeout')";
+    let tcp = "pg_catalog.current_setting('tcp_user_timeout')";
+    let is_linux = "pg_catalog.strpos(pg_catalog.version(), 'linux')::boolean";
+    let set_idle =
+        format!("pg_catalog.set_config('idle_in_transaction_session_timeout', '{millis}ms', true)");
     let body = format!(
         "DECLARE
-  setting pg_catalog.text := pg_catalog.current_setting('idle_in_transaction_session_timeout');
+  setting pg_catalog.text;
 BEGIN
-  IF pg_catalog.texteq(setting, '0') OR pg_catalog.interval_gt(setting::pg_catalog.interval, '{millis}ms') THEN
-    setting := pg_catalog.set_config('idle_in_transaction_session_timeout', '{millis}ms', true);
+  /* The TCP timeout ends a client that stops reading. Only Linux has it, and other systems would log each attempt.
+     The usual session has neither timeout, and takes this short path. */
+  IF pg_catalog.texteq(pg_catalog.textcat({idle},
+    {tcp}), '00') AND {is_linux} THEN
+    setting := pg_catalog.set_config('tcp_user_timeout', {set_idle}, true);
+    RETURN NULL;
   END IF;
-  /* For a client that stops reading. Other systems lack this option, and would log each attempt. */
-  setting := pg_catalog.current_setting('tcp_user_timeout');
+  setting := {idle};
+  IF pg_catalog.texteq(setting, '0') OR pg_catalog.interval_gt(setting::pg_catalog.interval, '{millis}ms') THEN
+    setting := {set_idle};
+  END IF;
+  setting := {tcp};
   IF (pg_catalog.texteq(setting, '0') OR pg_catalog.int4gt(setting::pg_catalog.int4, {millis}))
-    AND pg_catalog.strpos(pg_catalog.version(), 'linux')::boolean THEN
+    AND {is_linux} THEN
     setting := pg_catalog.set_config('tcp_user_timeout', '{millis}ms', true);
   END IF;
   RETURN NULL;
