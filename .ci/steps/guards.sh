@@ -70,8 +70,8 @@ each_client_with_databases() {
 
 # The scripts of `guard sql` on the oldest and the newest PostgreSQL. Other tests need MERGE and ICU, which the oldest lacks.
 step_postgres_versions() {
-    with_postgres 13.23 enforcement::required:: --skip "$mysql_tests"
-    with_postgres 18.6 enforcement:: --skip "$mysql_tests" --skip mariadb --skip sqlite
+    with_postgres 13.23 enforcement::required:: frozen:: --skip mysql --skip sqlite
+    with_postgres 18.6 enforcement:: frozen:: --skip mysql --skip mariadb --skip sqlite
 }
 
 with_postgres() {

@@ -21,7 +21,11 @@ function deposit_or_throw(PDO $db, array $lease, int $amount): void
         $balance = $db->query('SELECT balance FROM accounts WHERE id = 1')->fetchColumn();
         $db->prepare('UPDATE accounts SET balance = ? WHERE id = 1')->execute([$balance + $amount]);
     } catch (Throwable $error) {
-        $db->rollBack();
+        try {
+            $db->rollBack();
+        } catch (PDOException) {
+            // The connection is closed, as after the idle timeout. The first error has the cause.
+        }
         throw $error;
     }
     $db->commit();

@@ -1,4 +1,9 @@
-"""Guards a transaction with a table of marks, in PostgreSQL with psycopg 3."""
+"""Guards a transaction with a table of marks, in PostgreSQL with psycopg 3.
+
+Create the table with the output of:
+
+    fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers --idle-timeout 30s
+"""
 
 from psycopg.rows import tuple_row
 

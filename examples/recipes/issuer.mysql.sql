@@ -7,6 +7,10 @@ CREATE TABLE lock_grants (
   expires_at_us BIGINT NOT NULL
 ) ENGINE = InnoDB;
 
+/* Run this on each connection, so that a client that freezes before its COMMIT blocks the others for only 30 s.
+   It also closes idle connections. In MariaDB, set idle_transaction_timeout instead, which does not. */
+SET SESSION wait_timeout = 30;
+
 START TRANSACTION;
 INSERT INTO lock_grants (resource, holder, token, expires_at_us)
 VALUES ('nightly-report', 'worker-7', TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), 0)

@@ -1,4 +1,6 @@
 /* A table that issues tokens, and a grant for 30 s. If the INSERT returns no row, another holder has the lock.
+   Run the INSERT outside a transaction, so that a frozen client cannot keep the row locked. If your driver begins one,
+   first run ALTER ROLE app SET idle_in_transaction_session_timeout = '30s'.
    Do not replace clock_timestamp() by now(), which is the start of the transaction.
    The lease in the table is 0.2 % and 2 ms longer than that of the holder, because clocks run at slightly different rates. */
 CREATE TABLE lock_grants (

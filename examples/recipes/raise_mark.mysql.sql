@@ -1,5 +1,6 @@
 -- Raises a mark in MySQL or MariaDB. Run these statements first in a transaction, and roll back after a refusal.
--- docs/reference/sql.md has the table.
+-- docs/reference/sql.md has the table. So that a frozen holder cannot keep the mark locked, set up each connection
+-- with `SET SESSION wait_timeout = 30` in MySQL, or `SET SESSION idle_transaction_timeout = 30` in MariaDB.
 
 -- The first statement locks the row, and creates it if necessary:
 -- name: raise-1 mysql

@@ -1,6 +1,10 @@
 //! `fencepost guard sql` prints SQL, or explains invalid names.
 
-use fencepost_guards::enforcement::{Dialect, FenceFunctionScript, RequiredFenceScript};
+use std::time::Duration;
+
+use fencepost_guards::enforcement::{
+    Dialect, FenceFunctionScript, IdleTimeoutScript, RequiredFenceScript,
+};
 
 use crate::fencepost;
 
@@ -9,6 +13,14 @@ pub(crate) async fn printed(args: &[&str]) -> String {
     assert_eq!(run.code, Some(0), "{args:?}: {}", run.stderr);
     assert_eq!(run.stderr, "");
     run.stdout
+}
+
+async fn refuses(line: &str, part: &str) {
+    let line = format!("guard sql --dialect {line}");
+    let run = fencepost(&line.split(' ').collect::<Vec<_>>()).await;
+    assert_eq!((run.code, &*run.stdout), (Some(2), ""), "{line}");
+    let message = run.stderr.split("Usage:").next().unwrap();
+    assert!(message.contains(part), "{line}: {message}");
 }
 
 #[tokio::test]
@@ -222,13 +234,6 @@ async fn a_required_fence_has_the_options_of_the_library() {
 
 #[tokio::test]
 async fn a_required_fence_refuses_options_that_do_not_fit() {
-    let refuses = async |line: &str, part: &str| {
-        let line = format!("guard sql --dialect {line}");
-        let run = fencepost(&line.split(' ').collect::<Vec<_>>()).await;
-        assert_eq!((run.code, &*run.stdout), (Some(2), ""), "{line}");
-        let message = run.stderr.split("Usage:").next().unwrap();
-        assert!(message.contains(part), "{line}: {message}");
-    };
     for what in ["--require-fence t --resource t", "--fence-function"] {
         refuses(&format!("postgres {what}"), "--guard-table").await;
         for dialect in ["mariadb", "sqlite"] {
@@ -305,4 +310,51 @@ async fn the_help_has_examples_and_no_connection_options() {
     assert_eq!(wide, None);
     let run = fencepost(&["guard", "sql", "--endpoints", "127.0.0.1:1"]).await;
     run.assert_reports("does not connect to a cluster");
+}
+
+#[tokio::test]
+async fn an_idle_timeout_joins_each_script_for_marks() {
+    let sql = async |options: String| {
+        let line = format!("--dialect postgres --guard-table m {options}");
+        printed(&line.split_whitespace().collect::<Vec<_>>()).await
+    };
+    let script = IdleTimeoutScript::new(Dialect::Postgres, "m", Duration::from_secs(90)).unwrap();
+    let flag = "--idle-timeout 1m30s";
+    for what in ["", "--fence-function", "--require-fence t --resource t"] {
+        let (apply, undo) = (
+            sql(what.to_owned()).await,
+            sql(format!("{what} --undo")).await,
+        );
+        assert_eq!(
+            sql(format!("{what} {flag}")).await,
+            apply + "\n" + &script.apply()
+        );
+        assert_eq!(
+            sql(format!("{what} {flag} --undo")).await,
+            script.undo() + "\n" + &undo
+        );
+    }
+    let script = script.create_table();
+    assert_eq!(sql(format!("--no-triggers {flag}")).await, script.apply());
+    assert_eq!(
+        sql(format!("--no-triggers {flag} --undo")).await,
+        script.undo()
+    );
+}
+
+#[tokio::test]
+async fn an_idle_timeout_that_does_not_fit_names_the_limit_or_the_setting() {
+    for (options, time, part) in [
+        ("postgres --guard-table m", "0s", "--undo"),
+        ("postgres --guard-table m", "99ms", "100ms and 24h"),
+        ("postgres --guard-table m", "25h", "100ms and 24h"),
+        ("postgres --guard-table m", "30", "unit"),
+        ("postgres --table t", "30s", "idle_in_transaction"),
+        ("postgres --issuer-table t", "30s", "idle_in_transaction"),
+        ("mariadb --guard-table m", "30s", "idle_transaction_timeout"),
+        ("mysql --guard-table m", "30s", "wait_timeout"),
+        ("sqlite --guard-table m", "30s", "busy_timeout"),
+    ] {
+        refuses(&format!("{options} --idle-timeout {time}"), part).await;
+    }
 }

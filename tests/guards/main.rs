@@ -21,6 +21,7 @@ mod fenced;
 mod files;
 mod fixtures;
 mod foreign;
+mod frozen;
 mod http;
 mod issuer_table;
 mod job_queue;

@@ -13,7 +13,7 @@ ACCOUNTS = "CREATE TABLE accounts (id int PRIMARY KEY, balance int, cents int);"
 
 def recipe(text, page="docs/guards/required-fence-recipes.md"):
     """Returns the page's only block of code that contains the text."""
-    blocks = re.findall(r"^```\w+\n(.*?)^```", (HERE.parents[1] / page).read_text(), re.M | re.S)
+    blocks = re.findall(r"^```\w[^\n]*\n(.*?)^```", (HERE.parents[1] / page).read_text(), re.M | re.S)
     (block,) = (block for block in blocks if text in block)
     return block
 
@@ -40,7 +40,7 @@ def script(*options, table="accounts", resource="accounts/{id}"):
 
 
 def schema(*options, **names):
-    return ACCOUNTS + guard("--no-triggers") + script(*options, **names)
+    return ACCOUNTS + guard("--no-triggers", "--idle-timeout=30s") + script(*options, **names)
 
 
 def write(token, resource="accounts/1"):
@@ -50,7 +50,12 @@ def write(token, resource="accounts/1"):
 
 
 def check():
-    sql((RECIPES / "check_fences.sql").read_text())
+    """Returns the messages of a check that passes."""
+    messages = []
+    with psycopg.connect() as connection:
+        connection.add_notice_handler(lambda notice: messages.append(f"{notice.severity}: {notice.message_primary}"))
+        connection.execute((RECIPES / "check_fences.sql").read_text())
+    return "\n".join(messages)
 
 
 def assert_protected(resource="accounts/1"):

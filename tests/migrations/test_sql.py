@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 
-from support import assert_check_fails, check, recipe, schema, script, sql, write
+from support import assert_check_fails, check, guard, recipe, schema, script, sql, write
 
 
 def wait_until(condition):
@@ -63,3 +63,12 @@ def test_check_needs_a_table_that_refuses():
     assert_check_fails(r"public.accounts \(observe")
     sql(script("--undo"))
     assert_check_fails(r"public.accounts \(no requirement")
+
+
+def test_check_shows_the_idle_timeout():
+    sql(schema("--idle-timeout=90s"))
+    assert check() == "NOTICE: public.fencing_marks has an idle timeout of 00:01:30"
+    disable = "ALTER TABLE fencing_marks DISABLE TRIGGER zz_fencepost_marks_idle"
+    for removal in disable, guard("--no-triggers", "--idle-timeout=30s", "--undo"):
+        sql(removal)
+        assert check().startswith("WARNING: public.fencing_marks has no idle timeout")

@@ -12,7 +12,7 @@ from alembic_utils.pg_function import PGFunction
 from alembic_utils.replaceable_entity import register_entities
 from fencepost.guard.sqlalchemy import include_name
 
-from support import HERE, assert_check_fails, assert_protected, run, schema, script, sql
+from support import HERE, assert_check_fails, assert_protected, check, run, schema, script, sql
 
 rake = partial(run, "rake", "--rakefile", HERE / "Rakefile")
 engine = sqlalchemy.create_engine("postgresql+psycopg://", poolclass=sqlalchemy.NullPool)
@@ -35,6 +35,7 @@ def test_rails_heredoc(heredoc, resource):
     rails_migration(schema(resource=resource), heredoc)
     rake("db:migrate")
     assert_protected(resource.format(id=1))
+    assert "idle timeout of 00:00:30" in check()
 
 
 @pytest.mark.parametrize("schema_format", ["sql", "ruby"])
@@ -46,6 +47,7 @@ def test_fresh_rails_database_needs_structure_sql(database, monkeypatch, schema_
     rake("db:prepare")
     if schema_format == "sql":
         assert_protected()
+        assert "idle timeout of 00:00:30" in check()
     else:
         sql("INSERT INTO accounts VALUES (1)")
         assert_check_fails("does not exist")

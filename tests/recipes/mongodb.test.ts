@@ -139,6 +139,23 @@ test("the transaction overrides the client's read and write concerns", async () 
   assert.equal(commands.at(-1)?.writeConcern?.w, "majority");
 });
 
+test("the server aborts the transaction of a frozen holder, which is then stale", async (t) => {
+  const limit = (seconds: number): Promise<unknown> =>
+    client.db("admin").command({ setParameter: 1, transactionLifetimeLimitSeconds: seconds }, primary);
+  await limit(2);
+  t.after(() => limit(60));
+  for (const hasWritten of [false, true]) {
+    const [db, older, newer] = [await newDatabase(), await nextLease(), await nextLease()];
+    const frozen = fenced(db, older, async (session) => {
+      if (hasWritten) await append(db, session);
+      await fenced(db, newer, (other) => append(db, other));
+      if (!hasWritten) await append(db, session);
+    });
+    await assert.rejects(frozen, StaleTokenError);
+    assert.deepEqual(await numbers(db), [1]);
+  }
+});
+
 test("the retry after a failover checks the token again", async () => {
   const [db, older, newer] = [await newDatabase(), await nextLease(), await nextLease()];
   const interrupted = fenced(db, older, async (session) => {

@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { nextLease } from "./leases.js";
-import { balance, connect, fence, increment, newDatabase, server, value } from "./postgres.js";
+import { balance, connect, fence, increment, newDatabase, server, shortenIdleTimeout, value } from "./postgres.js";
 
 const port = 6432;
 
@@ -54,4 +54,30 @@ test("PgBouncer passes neither a fence nor the permission to write without one t
   }
   assert.equal(await value(next, "SELECT pg_backend_pid()"), backend);
   assert.equal(await balance(next), 2);
+});
+
+test("behind PgBouncer, the idle timeout ends a frozen holder, and does not reach the next client", async (t) => {
+  shortenIdleTimeout(database);
+  const [first, next] = [await connect(t, database, port), await connect(t, database, port)];
+  const [older, newer, before] = [await nextLease(), await nextLease(), Number(await balance(next))];
+  const timeouts =
+    "SELECT ARRAY[current_setting('idle_in_transaction_session_timeout'), current_setting('tcp_user_timeout')]";
+  for (const end of ["COMMIT", "ROLLBACK"]) {
+    await first.query("BEGIN");
+    await fence(first, older);
+    assert.deepEqual(await value(first, timeouts), ["3s", "3000"]);
+    await first.query(end);
+    assert.deepEqual(await value(next, timeouts), ["0", "0"]);
+  }
+  const ended = new Promise((resolve) => first.on("error", resolve));
+  await first.query("BEGIN");
+  await fence(first, older);
+  await increment(first);
+  await next.query("BEGIN");
+  await fence(next, newer);
+  await increment(next);
+  await next.query("COMMIT");
+  assert.match(String(await ended), /idle-in-transaction timeout/);
+  await assert.rejects(first.query("COMMIT"));
+  assert.equal(await balance(next), before + 1);
 });

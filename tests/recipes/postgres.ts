@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import type { TestContext } from "node:test";
 import { Client } from "pg";
 import type { Lease } from "./lease.js";
+import { withMistake } from "./mistakes.js";
 
 export const server = { host: "127.0.0.1", port: Number(process.env.POSTGRES_PORT) };
 
@@ -25,6 +26,12 @@ export function newDatabase(migration = "migration.sh"): string {
      GRANT SELECT, INSERT, UPDATE ON accounts, fencing_marks TO ${name};`,
   );
   return name;
+}
+
+/** Applies the page's migration again, with an idle timeout for which a test can wait. */
+export function shortenIdleTimeout(database: string): void {
+  const migration = withMistake("migration.sh", "--idle-timeout 30s", "--idle-timeout 3s");
+  psql(database, execFileSync("sh", ["-e", migration], { encoding: "utf8" }));
 }
 
 export async function connect(t: TestContext, database: string, port = server.port): Promise<Client> {

@@ -159,6 +159,22 @@ def test_holder_that_is_paused_in_the_call_does_not_pay_twice(shop: Shop, moment
     assert shop.stored("outcome") == ["paid"]
 
 
+@pytest.mark.parametrize("step", ["_insert_if_new", "book"])
+def test_holder_that_is_paused_in_a_transaction_makes_the_next_fail(shop: Shop, step: str) -> None:
+    holder = shop.holder()
+    original = getattr(holder, step)
+
+    def pause(*arguments: object) -> None:
+        original(*arguments)
+        with pytest.raises(sqlite3.OperationalError, match="database is locked"):
+            shop.holder().pay("a", 10)
+
+    setattr(holder, step, paused := Mock(side_effect=pause))
+    assert holder.pay("a", 10) == shop.holder().pay("a", 10) == "paid"
+    paused.assert_called_once()
+    assert shop.provider.paid == [("a", 10)]
+
+
 def test_stale_holder_stores_no_outcome(shop: Shop) -> None:
     shop.provider.after.append(lambda: shop.crash_at(shop.provider.before))
     with pytest.raises(StaleTokenError):

@@ -17,6 +17,7 @@ $stdout.sync = true
 Account.connection.cache do
   $stdin.each_line do |line|
     result = outcome(JSON.parse(line))
+    Account.connection.verify! # As Rails does before each request or job.
     Account.find(1) # Fills the cache before another holder writes.
     puts result
   end

@@ -86,8 +86,9 @@ impl<DB: OnPage> Page<DB> {
 
     fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
         blocks()
-            // The tests in `enforcement/` run these.
+            // The tests in `enforcement/` and `frozen/` run these.
             .filter(|(name, ..)| !matches!(*name, "triggers" | "list-fences" | "reset"))
+            .filter(|(name, ..)| !name.ends_with("-timeouts"))
             .filter(|(_, databases, _)| databases.is_empty() || databases.contains(&DB::CALLED))
             .map(|(name, _, sql)| (name, sql))
     }

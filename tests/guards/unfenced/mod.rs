@@ -1,7 +1,7 @@
 //! Services that cannot be fenced: recorded calls, and their results.
 
 mod crashes;
-mod fixture;
+pub(crate) mod fixture;
 mod ledger;
 mod listing;
 mod names;

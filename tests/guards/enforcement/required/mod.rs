@@ -2,6 +2,7 @@
 
 mod exempt_columns;
 mod function;
+mod idle_timeout;
 mod locks;
 mod migrations;
 mod mysql;
