@@ -43,6 +43,8 @@
 //! |---|---|
 //! | `writes-after-refusal` | Only in SQLite: the guard rolls back, but cannot stop later statements. |
 //! | `hidden-savepoints` | The guard cannot see that a transaction is nested. |
+//!
+//! A program without a pool replaces a lost connection before its next transaction.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},

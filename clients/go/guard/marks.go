@@ -161,8 +161,12 @@ var dialectFlags = map[Dialect]string{PostgreSQL: "postgres", MySQL: "mysql", SQ
 func (m marks) translate(err error) error {
 	switch text := err.Error(); {
 	case sqlState(err) == "42P01", mysqlNoTable.MatchString(text), strings.Contains(text, "no such table: "+m.table):
-		return fmt.Errorf("%w: put the output of `fencepost guard sql --dialect %s --guard-table %s --no-triggers` into a migration: %w",
-			ErrMissingTable, dialectFlags[m.dialect], m.table, err)
+		options := "--no-triggers"
+		if m.dialect == PostgreSQL {
+			options += " --idle-timeout 30s"
+		}
+		return fmt.Errorf("%w: put the output of `fencepost guard sql --dialect %s --guard-table %s %s` into a migration: %w",
+			ErrMissingTable, dialectFlags[m.dialect], m.table, options, err)
 	case mysqlOldSnapshot.MatchString(text):
 		return fmt.Errorf("%w: %w", ErrOldSnapshot, err)
 	}

@@ -1,6 +1,7 @@
 package stacks_test
 
 import (
+	"database/sql"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"fencepost.invalid/fencepost/guard"
 	"github.com/pressly/goose/v3"
 	"gorm.io/gorm"
 )
@@ -35,6 +37,9 @@ func (f fixture) migrate() *goose.Provider {
 	directory := f.TempDir()
 	commands := regexp.MustCompile(`(?m)^    .*migrations/.*\n`).FindAllString(section("Fence a transaction"), -1)
 	script := strings.Replace(strings.Join(commands, ""), "--dialect postgres", "--dialect "+f.scheme, 1)
+	if f.scheme != "postgres" {
+		script = strings.Replace(script, " --idle-timeout 30s", "", 1)
+	}
 	shell := exec.CommandContext(f.ctx, "bash", "-ec", `fencepost() { "$FENCEPOST_BINARY" "$@"; }; `+script)
 	shell.Dir = directory
 	shell.Env = append(os.Environ(), "FENCEPOST_BINARY="+f.variable("FENCEPOST_BINARY"))
@@ -43,6 +48,23 @@ func (f fixture) migrate() *goose.Provider {
 	provider := must(goose.NewProvider(dialect, f.db, os.DirFS(directory+"/migrations")))
 	must(provider.Up(f.ctx))
 	return provider
+}
+
+func TestSetUpLimitsTheIdleTime(t *testing.T) {
+	for _, c := range []struct{ scheme, parameter, query string }{
+		{"postgres", "", "SELECT setting::int / 1000 FROM pg_settings WHERE name = 'idle_in_transaction_session_timeout'"},
+		{"mysql", "idle_transaction_timeout=30", "SELECT @@idle_transaction_timeout"},
+		{"mysql", "wait_timeout=30", "SELECT @@wait_timeout"},
+	} {
+		f := withoutMarks(t, c.scheme)
+		f.migrate()
+		var seconds int
+		read := func(tx *sql.Tx) error { return tx.QueryRow(c.query).Scan(&seconds) }
+		f.expect(guard.Fenced(f.ctx, f.open(strings.TrimSuffix(f.url+"?"+c.parameter, "?")), token(1), read), "ok")
+		if seconds != 30 || !strings.Contains(section("Fence a transaction"), c.parameter) {
+			t.Errorf("got %d s with %s, want 30 s with a parameter of the README", seconds, c.parameter)
+		}
+	}
 }
 
 func TestSchemaToolsKeepTheMarks(t *testing.T) {

@@ -1,6 +1,7 @@
 """The scenario's application with psycopg, PyMySQL or sqlite3, in autocommit mode."""
 
 from contextlib import closing, contextmanager
+from functools import partial
 
 from interpreter import BUSY_SECONDS, URL, serve
 
@@ -8,8 +9,9 @@ from fencepost.guard.dbapi import fenced, raise_mark
 
 
 class Stack:
-    def __init__(self, connection):
-        self.connection = connection
+    def __init__(self, connect):
+        self.connect = connect
+        self.connection = connect()
         self.savepoints = 0
 
     def execute(self, statement):
@@ -36,6 +38,8 @@ class Stack:
         return self.block(name, f"RELEASE {name}", f"ROLLBACK TO {name}")
 
     def fenced(self, fences):
+        if getattr(self.connection, "closed", False) or not getattr(self.connection, "open", True):
+            self.connection = self.connect()
         return fenced(self.connection, fences)
 
     def raise_mark(self, fences):
@@ -62,15 +66,15 @@ class PsycopgStack(Stack):
 if URL.scheme == "postgres":
     import psycopg
 
-    serve(PsycopgStack(psycopg.connect(URL.geturl(), autocommit=True)))
+    serve(PsycopgStack(partial(psycopg.connect, URL.geturl(), autocommit=True)))
 elif URL.scheme == "mysql":
     import pymysql
 
     server = {"host": URL.hostname, "port": URL.port, "user": URL.username}
-    connection = pymysql.connect(**server, database=URL.path[1:], autocommit=True)
-    serve(Stack(connection), "hidden-savepoints")
+    connect = partial(pymysql.connect, **server, database=URL.path[1:], autocommit=True)
+    serve(Stack(connect), "hidden-savepoints")
 else:
     import sqlite3
 
-    connection = sqlite3.connect(URL.path, timeout=BUSY_SECONDS, isolation_level=None)
-    serve(Stack(connection), "hidden-savepoints", "writes-after-refusal")
+    connect = partial(sqlite3.connect, URL.path, timeout=BUSY_SECONDS, isolation_level=None)
+    serve(Stack(connect), "hidden-savepoints", "writes-after-refusal")

@@ -44,7 +44,7 @@ def summary(events):
     return [f"{event.kind} {event.resource}" for event in events]
 
 
-@pytest.mark.parametrize("limits", [{}, {"at_least": 20}, {"at_most": 13}])
+@pytest.mark.parametrize("limits", [{}, {"at_least": 20}, {"ttl": 30, "at_most": 13}])
 def test_life_of_a_lease(cluster, client, clock, heard, limits):
     cluster.script("Renew", fail("UNAVAILABLE"), lambda _: clock.advance(2))
     with client, client.hold("r", **limits):

@@ -1,9 +1,11 @@
 """Runs the README's examples of guards, with a real node and the real schema tools."""
 
 import os
+import re
 import subprocess
 import textwrap
 from contextlib import closing
+from pathlib import Path
 
 import alembic.command
 import alembic.config
@@ -13,13 +15,15 @@ import models
 import pytest
 import sqlalchemy
 from django.db import connection as django_connection
+from django.db.migrations.state import ProjectState
 from django.db.models import BigIntegerField
 from sqlalchemy.orm import Session, declarative_base
-from support import example, fence, only
+from support import Database, example, fence, only
 
 import fencepost
 from fencepost.guard import GuardedTable, StaleTokenError
-from tests_long.conftest import PATIENCE
+from fencepost.guard.django import fenced
+from tests_long.conftest import PACKAGE, PATIENCE
 
 
 def run(text, **names):
@@ -65,11 +69,48 @@ def test_sqlalchemy(db, client):
     assert_has_fenced(db, 20)
 
 
+def marks_sql(dialect: str, limit: str = "30s") -> str:
+    (command,) = re.findall(r"fencepost (guard sql .*) >", (PACKAGE / "README.md").read_text())
+    if dialect != "postgresql":
+        command = command.replace("postgres", dialect).replace("--idle-timeout 30s", "")
+    arguments = command.replace("30s", limit).split()
+    return subprocess.check_output([os.environ["FENCEPOST_BINARY"], *arguments], text=True)
+
+
+def fenced_query(query: str) -> object:
+    with fenced(fence(5)), django_connection.cursor() as cursor:
+        cursor.execute(query)
+        return cursor.fetchone()[0]
+
+
+@only("postgresql")
+@pytest.mark.usefixtures("django_databases")
+def test_django_adds_changes_and_removes_the_idle_timeout(db: Database, tmp_path: Path) -> None:
+    db.deposit(fence(9, "earlier"))
+    for limit, expected in [("30s", "30s"), ("45s", "45s"), ("45s --undo", "0")]:
+        (tmp_path / "marks.sql").write_text(marks_sql(db.dialect, limit))
+        migration = run("class Migration", __file__=tmp_path / "0002.py")["Migration"]
+        with django_connection.schema_editor() as editor:
+            migration("0002", "bank").apply(ProjectState(), editor)
+        assert fenced_query("SHOW idle_in_transaction_session_timeout") == expected
+    assert db.marks() == [9, 5]
+
+
+@only("mysql")
+@pytest.mark.usefixtures("django_databases")
+def test_init_command_sets_the_idle_timeout(db: Database) -> None:
+    options = dict(re.findall(r'"(init_command)": "(.*?)"', (PACKAGE / "README.md").read_text()))
+    query = "SELECT @@idle_transaction_timeout"
+    django_connection.settings_dict["OPTIONS"] = options
+    assert fenced_query(query) == 30
+    engine = db.engine(connect_args=options)
+    with engine.connect() as connection:
+        assert connection.exec_driver_sql(query).scalar() == 30
+    engine.dispose()
+
+
 def test_dbapi_with_the_table_of_the_command(db, client):
-    name = {"postgresql": "postgres"}.get(db.dialect, db.dialect)
-    options = ["--dialect", name, "--guard-table", "fencing_marks", "--no-triggers"]
-    command = [os.environ["FENCEPOST_BINARY"], "guard", "sql", *options]
-    db.run("DROP TABLE fencing_marks", subprocess.check_output(command, text=True))
+    db.run("DROP TABLE fencing_marks", marks_sql(db.dialect))
     with closing(db.connect()) as connection:
         run("guard.dbapi import", client=client, connection=connection)
     assert_has_fenced(db, 10)
@@ -98,7 +139,8 @@ def test_alembic_creates_the_table_and_keeps_it(db, tmp_path, is_hidden):
         )
         + "    context.run_migrations()\n"
     )
-    migration = example("def upgrade").replace('("postgresql")', f'("{db.dialect}")')
+    migration = example("def upgrade")
+    (tmp_path / "alembic/versions/marks.sql").write_text(marks_sql(db.dialect))
     (tmp_path / "alembic/versions/1.py").write_text(
         f"revision, down_revision = '1', None\n{migration}"
     )

@@ -92,9 +92,13 @@ final class Interpreter {
       return "ok";
     } catch (Exception e) {
       String kind = KINDS.getOrDefault(e.getClass(), "other");
-      String message = kind.equals("other") ? e.toString() : e.getMessage();
+      String message = kind.equals("other") ? withCauses(e) : e.getMessage();
       return "error\t" + kind + "\t" + message.replaceAll("\\s", " ");
     }
+  }
+
+  private static String withCauses(Throwable error) {
+    return error + (error.getCause() == null ? "" : ": " + withCauses(error.getCause()));
   }
 
   private void repeat(String[] fields) throws Exception {

@@ -53,6 +53,9 @@ final class JdbcStack implements Stack {
 
   @Override
   public void fenced(FencingTokens tokens, FencedBlock<Exception> block) throws Exception {
+    if (connection.isClosed()) {
+      connection = DriverManager.getConnection(Stack.url());
+    }
     Connection outer = connection;
     try {
       guard.fenced(

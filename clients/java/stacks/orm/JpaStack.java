@@ -1,11 +1,14 @@
 package fencepost.stacks;
 
+import com.zaxxer.hikari.HikariDataSource;
 import fencepost.guard.FencedBlock;
 import fencepost.guard.FencingTokens;
 import fencepost.guard.JpaGuard;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityTransaction;
+import java.sql.Connection;
 import java.util.logging.LogManager;
+import org.hibernate.Session;
 import org.hibernate.cfg.Configuration;
 
 /** An application with one EntityManager, which caches the account between transactions. */
@@ -19,12 +22,13 @@ final class JpaStack extends OrmStack {
   /** Runs the commands on standard input. */
   public static void main(String[] args) throws Exception {
     LogManager.getLogManager().reset();
-    var factory =
-        new Configuration()
-            .addAnnotatedClass(Account.class)
-            .addAnnotatedClass(Entry.class)
-            .setProperty("jakarta.persistence.jdbc.url", Stack.url())
-            .buildSessionFactory();
+    var pool = new HikariDataSource();
+    pool.setJdbcUrl(Stack.url());
+    pool.setMaximumPoolSize(1);
+    var configuration =
+        new Configuration().addAnnotatedClass(Account.class).addAnnotatedClass(Entry.class);
+    configuration.getProperties().put("jakarta.persistence.nonJtaDataSource", pool);
+    var factory = configuration.buildSessionFactory();
     Interpreter.run(new JpaStack(factory.createEntityManager()), "ready");
   }
 
@@ -42,13 +46,29 @@ final class JpaStack extends OrmStack {
         transaction.rollback();
       }
       entityManager.clear();
+      replaceIfDisconnected();
       throw e;
     }
   }
 
   @Override
   public void fenced(FencingTokens tokens, FencedBlock<Exception> block) throws Exception {
-    guard.fenced(entityManager, tokens, block);
+    try {
+      guard.fenced(entityManager, tokens, block);
+    } catch (Exception e) {
+      replaceIfDisconnected();
+      throw e;
+    }
+  }
+
+  /** After a failed rollback, an EntityManager keeps its lost connection. */
+  private void replaceIfDisconnected() {
+    if (!entityManager.getTransaction().isActive()
+        && entityManager.unwrap(Session.class).doReturningWork(Connection::isClosed)) {
+      EntityManager lost = entityManager;
+      entityManager = lost.getEntityManagerFactory().createEntityManager();
+      lost.close();
+    }
   }
 
   @Override

@@ -7,7 +7,7 @@ import jakarta.persistence.Table;
 
 /** Reads and writes through an EntityManager. */
 abstract class OrmStack implements Stack {
-  final EntityManager entityManager;
+  EntityManager entityManager;
   private Account account;
 
   @Entity

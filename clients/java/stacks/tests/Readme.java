@@ -21,6 +21,9 @@ final class Readme {
   static List<String> migration(Database database, Path project) throws Exception {
     Path directory = Files.createDirectories(project.resolve("src/main/resources/db/migration"));
     String command = example("sh migration").replace("postgres", database.dialect());
+    if (!database.dialect().equals("postgres")) {
+      command = command.replace(" --idle-timeout 30s", "");
+    }
     String script = "fencepost() { \"$FENCEPOST_BINARY\" \"$@\"; }\n" + command;
     var shell = new ProcessBuilder("sh", "-c", script).directory(project.toFile()).inheritIO();
     assertEquals(0, shell.start().waitFor());

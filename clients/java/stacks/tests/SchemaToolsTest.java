@@ -10,10 +10,13 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.PlatformTransactionManager;
 
 /** Flyway creates the table of marks, and Hibernate's schema tool leaves it alone. */
@@ -30,6 +33,24 @@ class SchemaToolsTest {
       }
     }
     return columns;
+  }
+
+  @ParameterizedTest
+  @CsvSource({
+    "postgresql, SHOW idle_in_transaction_session_timeout, 30s",
+    "mariadb&sessionVariables=idle_transaction_timeout=30, SELECT @@idle_transaction_timeout, 30",
+    "mysql&sessionVariables=wait_timeout=60, SELECT @@wait_timeout, 60"
+  })
+  void setUpLimitsTheIdleTime(String driver, String query, String limit, @TempDir Path project)
+      throws Exception {
+    Database database = Database.withoutMarks(driver);
+    String[] flyway = Readme.migration(database, project).toArray(String[]::new);
+    try (var context = Boot.start(database, List.of(JpaBeans.class), flyway)) {
+      var guard = new SpringGuard(context.getBean(PlatformTransactionManager.class));
+      var jdbc = new JdbcTemplate(context.getBean(DataSource.class));
+      assertEquals(
+          limit, guard.fencedCall(token(1), () -> jdbc.queryForObject(query, String.class)));
+    }
   }
 
   @ParameterizedTest

@@ -70,7 +70,8 @@ export class MissingTableError extends FencepostError {
     dialect: string,
     options?: { cause?: unknown },
   ) {
-    const command = `fencepost guard sql --dialect ${dialect} --guard-table ${table} --no-triggers`;
+    const limit = dialect === "postgres" ? " --idle-timeout 30s" : "";
+    const command = `fencepost guard sql --dialect ${dialect} --guard-table ${table} --no-triggers${limit}`;
     super(`the table ${table} does not exist; add a migration with the output of \`${command}\``, options);
   }
 }

@@ -43,7 +43,12 @@ export function drizzleStack(url?: string, postgresDriver: "pg" | "postgres.js" 
     const db = onLibsql({ connection: { url: `file:${address}`, timeout: BUSY_TIMEOUT_MS } });
     return stackOf(db, sqliteTables, () => db.$client.close());
   }
-  const db = dialect === "mysql" ? onMysql2(address) : postgresDriver === "pg" ? onPg(address) : onPostgresJs(address);
+  if (dialect === "postgres" && postgresDriver === "postgres.js") {
+    const db = onPostgresJs(address);
+    // Version 3 would wait forever for a query whose connection was lost.
+    return stackOf(db, pgTables, () => db.$client.end({ timeout: 1 }));
+  }
+  const db = dialect === "mysql" ? onMysql2(address) : onPg(address);
   return stackOf(db, dialect === "mysql" ? mysqlTables : pgTables, () => db.$client.end());
 }
 

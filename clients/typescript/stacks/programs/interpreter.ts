@@ -124,11 +124,11 @@ export async function between<Handle extends { query(text: string): Promise<unkn
   await tx.query(begin);
   try {
     await body(tx);
+    await tx.query(commit);
   } catch (error) {
     await tx.query(rollback);
     throw error;
   }
-  await tx.query(commit);
 }
 
 export const TRANSACTION = ["BEGIN", "COMMIT", "ROLLBACK"];

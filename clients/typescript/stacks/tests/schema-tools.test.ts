@@ -9,19 +9,24 @@ import { PrismaBetterSqlite3 } from "@prisma/adapter-better-sqlite3";
 import { loadConfigFromFile } from "@prisma/config";
 import { bindMigrationAwareSqlAdapterFactory } from "@prisma/driver-adapter-utils";
 import { marksTableSql } from "fencepost/guard";
+import { fenced } from "fencepost/guard/knex";
 
-import { DIALECTS, directory, emptyDatabase, examples, migrationSql, ROOT, run, stale } from "./support.js";
+import { DIALECTS, directory, emptyDatabase, examples, fence, migrationSql, ROOT, run, stale } from "./support.js";
 import type { Database } from "./support.js";
 
 const tool = (name: string) => join(ROOT, "node_modules/.bin", name);
 
-/** Runs `change`, which must keep the table of marks as it is, with its rows. */
+/** Runs `change`, which must keep the table of marks as it is, with its rows and its idle timeout. */
 async function keepsMarks({ knex, admit }: Database, change: () => Promise<unknown>): Promise<void> {
   await admit(6n);
   const columns = await knex("fencing_marks").columnInfo();
   await change();
   assert.deepEqual(await knex("fencing_marks").columnInfo(), columns);
   await assert.rejects(admit(5n), stale);
+  if ((knex.client as { dialect: string }).dialect !== "postgresql") return;
+  const query = "SELECT current_setting('idle_in_transaction_session_timeout') AS idle";
+  const { rows } = await fenced(knex, fence(6n), (trx) => trx.raw<{ rows: unknown }>(query));
+  assert.deepEqual(rows, [{ idle: "30s" }]);
 }
 
 for (const dialect of DIALECTS) {
@@ -29,13 +34,13 @@ for (const dialect of DIALECTS) {
 
   test(`the package, the command and the documentation have the same table (${dialect})`, async () => {
     assert.ok(readFileSync(join(ROOT, "sql.md"), "utf8").includes(marksTableSql(dialect)));
-    assert.equal(marksTableSql(dialect).replace(/\s/g, ""), (await migrationSql(dialect)).replace(/[\s;]/g, ""));
+    assert.equal(marksTableSql(dialect).replace(/\s/g, ""), (await migrationSql(dialect, false)).replace(/[\s;]/g, ""));
   });
 
   test(`Knex creates the table, and keeps it in a rollback (${dialect})`, async (t) => {
     const database = await emptyDatabase(t, dialect);
-    const migration = examples("Knex")[1].replace("postgres", dialect);
-    const settings = { directory: directory({ "1_marks.mjs": migration }), loadExtensions: [".mjs"] };
+    const files = { "1_marks.mjs": examples("Knex")[1], "marks.sql": await migrationSql(dialect) };
+    const settings = { directory: directory(files), loadExtensions: [".mjs"] };
     const { migrate } = database.knex;
     await migrate.latest(settings);
     await keepsMarks(database, () => migrate.rollback(settings, true).then(() => migrate.latest(settings)));

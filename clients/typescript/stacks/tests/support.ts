@@ -87,9 +87,10 @@ export function examples(heading: string, page = "README.md"): string[] {
 }
 
 /** Returns the output of the README's command for the migration. */
-export function migrationSql(dialect: Dialect): Promise<string> {
+export function migrationSql(dialect: Dialect, withTimeout = dialect === "postgres"): Promise<string> {
   const [, command] = /^ {4}fencepost (guard sql .*)/m.exec(readFileSync(join(ROOT, "README.md"), "utf8")) ?? [];
-  return run(BINARY, command.replace("postgres", dialect).split(" "));
+  const chosen = withTimeout ? command : command.replace(" --idle-timeout 30s", "");
+  return run(BINARY, chosen.replace("postgres", dialect).split(" "));
 }
 
 export async function until(condition: () => Promise<unknown>): Promise<void> {

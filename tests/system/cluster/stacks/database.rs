@@ -105,6 +105,23 @@ impl Database {
         }
     }
 
+    /// From now on, the server ends a fenced transaction after 3 s without a statement.
+    pub(super) async fn limit_idle_time(&self) {
+        let setting = match self.dialect {
+            Dialect::Postgres => {
+                return self.apply(&["--no-triggers", "--idle-timeout", "3s"]).await;
+            }
+            Dialect::MariaDb => "idle_transaction_timeout",
+            _ => "wait_timeout",
+        };
+        // Users set this when they connect. A trigger reaches the session of any stack, and no other test's.
+        let sql = format!(
+            "CREATE TRIGGER limit_idle BEFORE INSERT ON {TABLE} FOR EACH ROW \
+             SET SESSION {setting} = 3"
+        );
+        self.execute(&sql).await;
+    }
+
     async fn apply(&self, options: &[&str]) {
         let dialect = self.url.split(':').next().unwrap();
         let mut command = fencepost(&["guard", "sql", "--dialect", dialect]);
@@ -221,7 +238,7 @@ impl Database {
     /// Ends the session that has an open transaction, as the timeout of a server does.
     pub(super) async fn end_idle_transaction(&self) {
         if self.dialect == Dialect::Postgres {
-            let sql = "SELECT pg_terminate_backend(pid, 30000)::int::bigint FROM pg_stat_activity \
+            let sql = "SELECT pg_terminate_backend(pid)::int::bigint FROM pg_stat_activity \
                        WHERE datname = current_database() AND state = 'idle in transaction'";
             return assert_eq!(self.number(sql).await, Some(1));
         }

@@ -7,6 +7,7 @@
 mod blocks;
 mod contention;
 mod database;
+mod ended;
 mod pauses;
 mod refusals;
 mod scenario;
@@ -21,6 +22,15 @@ macro_rules! scenarios {
         mod $module {
             $(scenarios!($stack $database);)*
             $(scenarios!($stack $long #[ignore = "needs .ci/run stacks"]);)*
+
+            #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+            #[ignore = "needs .ci/run stacks"]
+            async fn idle_timeout() {
+                use super::{Database, Stack, ended};
+                for database in [$(Database::$database().await,)* $(Database::$long().await,)*] {
+                    ended::by_the_idle_timeout(Stack::$stack, &database).await;
+                }
+            }
         }
     )+};
     ($stack:ident $database:ident $(#[$attribute:meta])?) => {

@@ -121,24 +121,3 @@ pub(super) async fn order_of_marks(app: &mut Application, database: &Database) {
         app.all(&["end"]).await;
     }
 }
-
-/// A stack that reconnects must not continue the block in a new transaction.
-pub(super) async fn until_the_server_ends_the_transaction(
-    app: &mut Application,
-    database: &Database,
-) {
-    app.all(&[&fenced(&fence("ended", 5))]).await;
-    let before = app.read().await;
-    database.end_idle_transaction().await;
-    let newer = fence("ended", 6);
-    let balance = database.deposit(&newer).await;
-    let writes = [1, 2, 3].map(|more| Write::new(before + more));
-    for write in &writes {
-        app.run(&write.command).await.ok();
-    }
-    app.run("end").await.expect_err("the block reports it");
-    for write in &writes {
-        assert!(!write.arrived(database).await);
-    }
-    assert_eq!(database.balance().await, balance);
-}

@@ -9,10 +9,16 @@ use super::{
     scenario::{Write, fence, fenced, raise},
 };
 
-pub(super) async fn missing_table(app: &mut Application) {
+pub(super) async fn missing_table(app: &mut Application, database: &Database) {
     let message = app.refuses(&fenced(&fence("a", 1)), "missing").await;
     let names_step = ["--guard-table fencing_marks --no-triggers", "migrate"];
     assert!(names_step.iter().any(|step| message.contains(step)));
+    let has_limit = message.contains("--idle-timeout 30s");
+    assert_eq!(
+        has_limit,
+        database.dialect == Dialect::Postgres,
+        "{message}"
+    );
 }
 
 /// A holder reads, and is paused before the transaction that writes. As floats, the two tokens would be equal.

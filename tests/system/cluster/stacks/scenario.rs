@@ -8,7 +8,7 @@ use fencepost_testing::stacks::{Application, Stack, with_fences};
 
 use crate::languages::reserve_core;
 
-use super::{blocks, contention, database::Database, pauses, refusals};
+use super::{blocks, contention, database::Database, ended, pauses, refusals};
 
 pub(super) async fn run(stack: Stack, database: Database) {
     let _core = reserve_core().await;
@@ -18,7 +18,7 @@ pub(super) async fn run(stack: Stack, database: Database) {
         Application::start(stack, &database.url)
     );
     let app = &mut first;
-    refusals::missing_table(app).await;
+    refusals::missing_table(app, database).await;
     database.migrate().await;
     blocks::commit_and_rollback(app, database).await;
     blocks::joining(app, database, stack).await;
@@ -42,12 +42,11 @@ pub(super) async fn run(stack: Stack, database: Database) {
     // SQLite has one lock for all marks, and no server that ends a transaction.
     if database.dialect != Dialect::Sqlite {
         pauses::order_of_marks(app, database).await;
-        pauses::until_the_server_ends_the_transaction(app, database).await;
+        ended::by_an_operator(app, database, stack).await;
     }
     if matches!(database.dialect, Dialect::Postgres | Dialect::MySql) {
         database.require_fence().await;
-        // The step above may have ended the only connection of the first program.
-        refusals::without_the_right_fence(&mut both[1], database).await;
+        refusals::without_the_right_fence(app, database).await;
     }
 }
 

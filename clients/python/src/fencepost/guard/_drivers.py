@@ -75,6 +75,11 @@ class Driver(ABC):
             raise TransactionError(UNKNOWN_OWNER)
         return True
 
+    def check_still_open(self) -> None:
+        """Raises an error if the transaction that a block has joined has ended."""
+        if not self.in_transaction():
+            raise TransactionError(ENDED_INSIDE)
+
     def _execute(self, statement: str) -> None:
         with closing(self.connection.cursor()) as cursor:
             cursor.execute(statement)
@@ -113,6 +118,12 @@ class _Postgres(Driver):
 
     def in_transaction(self) -> bool:
         return self._status() != _IDLE
+
+    def check_still_open(self) -> None:
+        # On a lost connection, psycopg's `transaction()` would end without an error.
+        if self._status() == _UNKNOWN:
+            raise TransactionError(NOT_COMMITTED)
+        super().check_still_open()
 
     def _check_before_commit(self) -> None:
         status = self._status()

@@ -131,9 +131,10 @@ class Marks:
 
     def _missing(self, dialect: str) -> str:
         name = "postgres" if dialect == "postgresql" else dialect
+        options = "--no-triggers --idle-timeout 30s" if name == "postgres" else "--no-triggers"
         return (
             f"the table of marks {self._table} does not exist; {self._other_step}apply the output"
-            f" of `fencepost guard sql --dialect {name} --guard-table {self._table} --no-triggers`"
+            f" of `fencepost guard sql --dialect {name} --guard-table {self._table} {options}`"
         )
 
 

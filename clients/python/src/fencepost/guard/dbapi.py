@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
 from typing import TypeVar
 
-from ._block import ENDED_INSIDE, IN_SAVEPOINT, IS_ASYNC, IS_SYNC, NO_TRANSACTION, Block
+from ._block import IN_SAVEPOINT, IS_ASYNC, IS_SYNC, NO_TRANSACTION, Block
 from ._cursor import Session, arun, run
 from ._drivers import Driver, Psycopg, driver_of
 from ._errors import TransactionError
@@ -76,8 +76,7 @@ def _block(connection: _C, marks: Marks) -> Iterator[_C]:
         with _aborting(driver):
             _raise(driver, marks)
         yield connection
-        if not driver.in_transaction():
-            raise TransactionError(ENDED_INSIDE)
+        driver.check_still_open()
         return
     # An error also undoes the writes before the block, so the later ones must not commit alone.
     takes_over = isinstance(driver, Psycopg) and driver.in_transaction()
@@ -97,8 +96,7 @@ async def _ablock(connection: _C, marks: Marks) -> AsyncIterator[_C]:
         async with _aaborting(driver):
             await _araise(driver, marks)
         yield connection
-        if not driver.in_transaction():
-            raise TransactionError(ENDED_INSIDE)
+        driver.check_still_open()
         return
     takes_over = driver.in_transaction()
     async with _aaborting(driver) if takes_over else nullcontext(), driver.atransaction():

@@ -1,7 +1,5 @@
 // Fenced transactions of Drizzle.
 
-import type { EventEmitter } from "node:events";
-
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { Block, BlockOptions, Fences, MarkOptions, Marks } from "../transactions/arguments.js";
 import { exclusively, inUse, mysqlConnection, pgConnection, watching } from "../transactions/connection.js";
@@ -81,13 +79,8 @@ async function begin<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: 
 
 async function own<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Handle) => T): Promise<Awaited<T>> {
   let block: Promise<Awaited<T>> | undefined;
-  let client: Partial<EventEmitter> | undefined;
   let ended = false;
-  const ignore = () => {};
   const run = async (tx: Handle): Promise<Awaited<T>> => {
-    // Without a listener, pg would crash the process when the server ends the transaction of a paused holder.
-    client = connectionOf(tx)?.driver;
-    client?.on?.("error", ignore);
     closeWhen(scopeOf(tx), () => ended);
     // On a single connection, the database has the same session.
     const shared = !db.session || tx.session === db.session;
@@ -109,7 +102,6 @@ async function own<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Ha
     throw error;
   } finally {
     ended = true;
-    client?.off?.("error", ignore);
   }
 }
 
@@ -177,6 +169,7 @@ function transactionOf(tx: Handle): Transaction {
   const transaction: Transaction = {
     dialect,
     identity: connection?.identity ?? outermost(scopeOf(tx)) ?? tx.session ?? tx,
+    emitter: connection?.emitter,
     nested: savepoints.length > 0,
     async run(statement) {
       const response = await send(tx, statement);

@@ -7,6 +7,7 @@ import { InvalidArgumentError } from "../../errors.js";
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { Block, BlockOptions, Fences, MarkOptions } from "../transactions/arguments.js";
 import { hasRolledBack } from "../transactions/database-errors.js";
+import { surviveDisconnect } from "../transactions/disconnect.js";
 import { joinBlock } from "../transactions/joined-block.js";
 import { warnMissing } from "../transactions/missing.js";
 import { drained, enqueue } from "../transactions/mysql-queue.js";
@@ -72,7 +73,7 @@ function transactionOf(trx: Knex.Transaction): Transaction {
   if (outermost.rollback.toString().includes("rollbackTo")) {
     warnMissing("parentTransaction of Knex", "refuse a mark in a nested transaction, or end the outer one");
   }
-  return {
+  const transaction: Transaction = {
     dialect,
     identity: outermost,
     nested: levels.length > 1,
@@ -95,6 +96,12 @@ function transactionOf(trx: Knex.Transaction): Transaction {
       await rollback;
     },
   };
+  // The client of a transaction returns its one connection, which needs no release. A failure also fails each query.
+  if (dialect !== "sqlite") {
+    const acquired = (trx.client as Knex.Client).acquireConnection() as Promise<object>;
+    acquired.then((connection) => surviveDisconnect((transaction.emitter = connection))).catch(() => {});
+  }
+  return transaction;
 }
 
 /** Runs `work`, and fails the transaction if it ends without Knex noticing, because later writes would not be fenced. */

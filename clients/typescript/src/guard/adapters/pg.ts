@@ -24,13 +24,11 @@ export async function fenced<Database extends Pool | ClientBase, T>(
   const client = await database.connect();
   let broken = false;
   const discard = () => (broken = true);
-  // Without a listener, the process would crash when the server ends the transaction of a paused holder.
-  client.on("error", discard);
   try {
     const owned = { ...on(client), discard };
     return await exclusively(owned.connection, client, () => begin(owned));
   } finally {
-    client.off("error", discard).release(broken);
+    client.release(broken);
   }
 }
 

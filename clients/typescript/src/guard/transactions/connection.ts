@@ -3,6 +3,7 @@
 
 import { sharedByCopies } from "../../copies.js";
 import { TransactionError } from "../errors.js";
+import { surviveDisconnect } from "./disconnect.js";
 import { warnMissing } from "./missing.js";
 import { drained, enqueue } from "./mysql-queue.js";
 import { controlsTransaction, mysqlIsIdle, mysqlResult, numbered } from "./statement.js";
@@ -54,6 +55,7 @@ export function pgConnection(handle: PgClient, savepoints: string[] = []): Conne
     dialect: "postgres",
     driver: client,
     identity: client,
+    emitter: client,
     nested: savepoints.length > 0,
     run: async ({ text, values }) => (await client.query(numbered(text), values)).rows,
     abort: () => abortInSql(connection, savepoints),
@@ -71,6 +73,7 @@ export function pgConnection(handle: PgClient, savepoints: string[] = []): Conne
       }
     },
   };
+  surviveDisconnect(connection.identity);
   return connection;
 }
 
@@ -80,6 +83,7 @@ export function mysqlConnection(handle: MysqlConnection, savepoints: string[] = 
     dialect: "mysql",
     driver: client,
     identity: client.connection ?? client,
+    emitter: client.connection ?? client,
     nested: savepoints.length > 0,
     async run(statement) {
       const { text, values } = statement;
@@ -93,6 +97,7 @@ export function mysqlConnection(handle: MysqlConnection, savepoints: string[] = 
       return mysqlIsIdle(response) ? "manual" : "implicit";
     },
   };
+  surviveDisconnect(connection.identity);
   return connection;
 }
 

@@ -56,3 +56,8 @@ export function isMissingSavepoint(error: unknown): boolean {
   const { code, message } = original(error);
   return ["3B001", "1305"].includes(code) || message.includes("no such savepoint: ");
 }
+
+/** Whether pg or mysql2 has refused a statement because the connection was lost earlier. These errors have no code. */
+export function isDisconnected(error: unknown): boolean {
+  return /(error and is not queryable|connection is in closed state)$/.test(original(error).message);
+}

@@ -3,7 +3,8 @@
 import { sharedByCopies } from "../../copies.js";
 import { TransactionError } from "../errors.js";
 import type { Marks } from "./arguments.js";
-import { isMissingSavepoint } from "./database-errors.js";
+import { isDisconnected, isMissingSavepoint } from "./database-errors.js";
+import { disconnectOf } from "./disconnect.js";
 import { raiseAll } from "./marks.js";
 import { command, type Dialect, type Statement } from "./statement.js";
 
@@ -12,6 +13,8 @@ export interface Transaction {
   dialect: Dialect;
   /** The same object for all handles of the transaction, nested ones too. */
   identity: object;
+  /** The connection of pg or mysql2 that `surviveDisconnect` has got. */
+  emitter?: object | undefined;
   /** Whether the handle is known to be inside a savepoint. */
   nested: boolean;
   run(statement: Statement): PromiseLike<unknown>;
@@ -76,9 +79,11 @@ export async function runBlock<T>(
   try {
     await (role === "owner" ? raise : raiseOrAbort)(transaction, marks);
     const result = await work(block);
-    if (block.failure) throw block.failure;
+    const failure = block.failure ?? disconnectOf(transaction.emitter);
+    if (failure) throw failure;
     return result;
   } catch (error) {
+    if (isDisconnected(error)) throw disconnectOf(transaction.emitter) ?? error;
     // The abort has removed the savepoints, so a rollback to one fails.
     throw block.failure && isMissingSavepoint(error) ? block.failure : error;
   } finally {

@@ -101,6 +101,9 @@ def _block(alias: str, marks: Marks, unfenced: Collection[str]) -> Iterator[None
         # Both Django and PostgreSQL would roll back without an error.
         if begins and (connection.needs_rollback or _has_failed(connection)):
             raise TransactionError(NOT_COMMITTED)
+    # A lost connection undoes the enclosing transaction too, and Django would not report it.
+    if not begins and connection.needs_rollback and not connection.is_usable():
+        raise TransactionError(NOT_COMMITTED)
 
 
 @contextmanager

@@ -95,8 +95,8 @@ enum MarksDialect {
   String migration(String table) {
     return this == H2
         ? "the statement `" + createSql(table) + "`"
-        : "the output of `fencepost guard sql --dialect %s --guard-table %s --no-triggers`"
-            .formatted(id(), table);
+        : "the output of `fencepost guard sql --dialect %s --guard-table %s --no-triggers%s`"
+            .formatted(id(), table, this == POSTGRES ? " --idle-timeout 30s" : "");
   }
 
   boolean isMissingTable(SQLException error) {

@@ -267,7 +267,8 @@ class TicketTest {
   @Test
   void slowDetachIsReleasedNeitherByItsMaximumNorByAShutdown() throws Exception {
     var remote = nodes.client();
-    Lease lease = remote.hold("r", HoldOptions.defaults().withAtMost(Duration.ofSeconds(10)));
+    var options = HoldOptions.defaults().withTtl(Duration.ofSeconds(30));
+    Lease lease = remote.hold("r", options.withAtMost(Duration.ofSeconds(10)));
     nodes.on(
         RenewRequest.class,
         request ->
