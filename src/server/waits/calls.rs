@@ -10,6 +10,7 @@ use std::{
 use fencepost_core::{
     grant::{EndedHow, LeftHow, Ttl},
     limits::WAITING_CALLS_MAX,
+    resource::{Holder, ResourceName},
     token::Token,
 };
 use fencepost_issuer::{LogId, RequestKey};
@@ -17,7 +18,10 @@ use tokio::sync::oneshot;
 
 use crate::raft::OpenCall;
 
-use super::clients::{ClientCounts, WaitingClient};
+use super::{
+    clients::{ClientCounts, WaitingClient},
+    recalls::{QueuedCall, Recalls},
+};
 
 /// How the wait of a call ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,6 +98,7 @@ struct CallTable {
     /// Calls whose callers disconnected since the last report. They are reported once more, so that the
     /// caller has the full time to retry.
     disconnected: Vec<OpenCall>,
+    recalls: Recalls,
 }
 
 #[derive(Debug)]
@@ -101,6 +106,7 @@ struct WaitingCall {
     number: u64,
     attempt: u32,
     registered_at: Instant,
+    /// A recall drops it unused.
     outcome: oneshot::Sender<WaitOutcome>,
 }
 
@@ -114,6 +120,7 @@ pub struct WaitHandle {
     number: u64,
     outcome: oneshot::Receiver<WaitOutcome>,
     received: Option<WaitOutcome>,
+    recallable: Option<(ResourceName, Holder)>,
 }
 
 impl WaitHandle {
@@ -122,16 +129,36 @@ impl WaitHandle {
         if let Some(outcome) = self.received {
             return outcome;
         }
-        // The sender is dropped unused only together with the whole table.
+        // Only `wait_in_queue` can see a recall.
         let outcome = (&mut self.outcome).await.unwrap_or(WaitOutcome::Stopping);
         *self.received.insert(outcome)
+    }
+
+    /// Lets the node [recall](super::recalls) this call once it is in the queue. Its caller must be one that retries.
+    pub(crate) fn allow_recall(&mut self, resource: ResourceName, holder: Holder) {
+        self.recallable = Some((resource, holder));
+    }
+
+    /// Like [`Self::outcome`], once the leader has queued the request. Returns `None` if the call is recalled.
+    pub(crate) async fn wait_in_queue(mut self, now: Instant) -> Option<WaitOutcome> {
+        if self.received.is_some() {
+            return self.received;
+        }
+        if let Some((resource, holder)) = self.recallable.clone() {
+            let call = QueuedCall {
+                request: self.request,
+                holder,
+                since: now,
+            };
+            self.calls.lock().recalls.add(resource, self.number, call);
+        }
+        (&mut self.outcome).await.ok()
     }
 }
 
 impl Drop for WaitHandle {
     fn drop(&mut self) {
-        self.calls
-            .remove(self.request, self.number, self.client.as_ref());
+        self.calls.remove(self);
     }
 }
 
@@ -182,6 +209,7 @@ impl WaitingCalls {
             number,
             outcome,
             received: None,
+            recallable: None,
         })
     }
 
@@ -233,8 +261,25 @@ impl WaitingCalls {
         }
     }
 
-    /// Includes the calls that ended since the last report.
-    pub(super) fn open_calls(&self) -> Vec<OpenCall> {
+    /// Recalls the calls that may be frozen, after a grant of `holder` has expired without a renewal. Returns their number.
+    pub(super) fn recall(&self, resource: &ResourceName, holder: &Holder, now: Instant) -> usize {
+        let mut table = self.lock();
+        let before = table.count;
+        for (request, number) in table.recalls.select(resource, holder, now) {
+            if let Some(call) = table.take(request, number) {
+                table.recalls.keep_reporting(call, now);
+            }
+        }
+        before - table.count
+    }
+
+    /// When the next recalled call needs its last report.
+    pub(super) fn last_report_due(&self) -> Option<Instant> {
+        self.lock().recalls.last_report_due()
+    }
+
+    /// Includes the calls that ended since the last report, and those that were recalled recently.
+    pub(super) fn open_calls(&self, now: Instant) -> Vec<OpenCall> {
         let mut table = self.lock();
         let mut reports = std::mem::take(&mut table.disconnected);
         reports.extend(table.by_key.iter().filter_map(|(request, calls)| {
@@ -244,6 +289,7 @@ impl WaitingCalls {
                 attempt,
             })
         }));
+        table.recalls.report(&mut reports, now);
         reports.truncate(WAITING_CALLS_MAX);
         reports
     }
@@ -266,29 +312,36 @@ impl WaitingCalls {
         })
     }
 
-    fn remove(&self, request: RequestKey, number: u64, client: Option<&WaitingClient>) {
+    fn remove(&self, handle: &WaitHandle) {
         let mut table = self.lock();
-        if let Some(client) = client {
+        if let Some(client) = &handle.client {
             table.clients.remove(client);
         }
-        let Some(calls) = table.by_key.get_mut(&request) else {
-            return;
-        };
-        let Some(at) = calls.iter().position(|call| call.number == number) else {
-            return;
-        };
-        let attempt = calls.swap_remove(at).attempt;
-        if calls.is_empty() {
-            table.by_key.remove(&request);
+        if let Some((resource, _)) = &handle.recallable {
+            table.recalls.remove(resource, handle.number);
         }
-        table.count -= 1;
+        let Some(call) = table.take(handle.request, handle.number) else {
+            return;
+        };
         if table.disconnected.len() < WAITING_CALLS_MAX {
-            table.disconnected.push(OpenCall { request, attempt });
+            table.disconnected.push(call);
         }
     }
 }
 
 impl CallTable {
+    /// Removes a call without an outcome. Returns `None` if it has ended already.
+    fn take(&mut self, request: RequestKey, number: u64) -> Option<OpenCall> {
+        let calls = self.by_key.get_mut(&request)?;
+        let at = calls.iter().position(|call| call.number == number)?;
+        let attempt = calls.swap_remove(at).attempt;
+        if calls.is_empty() {
+            self.by_key.remove(&request);
+        }
+        self.count -= 1;
+        Some(OpenCall { request, attempt })
+    }
+
     fn complete(&mut self, request: &RequestKey, outcome: WaitOutcome) {
         let calls = self.by_key.remove(request).unwrap_or_default();
         self.count -= calls.len();

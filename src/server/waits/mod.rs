@@ -21,7 +21,7 @@
 //! # What is left out
 //!
 //! The transport detects that a *caller* has disconnected, and drops the call. With a half-open connection the caller
-//! seems present until the transport notices.
+//! seems present until the transport notices, or until a grant that is not claimed leads to [`recalls`].
 
 mod calls;
 mod clients;
@@ -29,6 +29,7 @@ mod counters;
 mod inherited;
 mod liveness;
 mod open_calls;
+mod recalls;
 mod sink;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -50,8 +50,11 @@ pub async fn report_open_calls(raft: RaftNode, waits: Arc<Waits>) {
         if gaps.tick(now).is_some() {
             (last_acknowledged, next) = (Some(now), now);
         }
+        if let Some(due) = waits.calls().last_report_due() {
+            next = next.min(due.max(last_sent + RETRY_DELAY));
+        }
         if now >= next && in_flight.len() < REPORTS_IN_FLIGHT_MAX {
-            let calls = waits.calls().open_calls();
+            let calls = waits.calls().open_calls(now);
             if !calls.is_empty() {
                 in_flight.push(send_report(&raft, calls, now));
                 last_sent = now;

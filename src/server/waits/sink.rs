@@ -2,16 +2,23 @@
 
 use std::sync::Arc;
 
+use fencepost_core::{
+    grant::EndedHow,
+    resource::{Holder, ResourceName},
+};
 use fencepost_issuer::{Event, LogId, Replica, RequestKey, RequestStatus};
 
-use crate::raft::{AppliedRecord, AppliedRecordKind, AppliedSink};
+use crate::{
+    clock,
+    raft::{AppliedRecord, AppliedRecordKind, AppliedSink},
+};
 
 use super::{WaitOutcome, Waits};
 
 impl AppliedSink for Waits {
     fn on_applied(&self, records: &[Arc<AppliedRecord>]) {
         let mut resource_freed = false;
-        let mut outcomes = Vec::new();
+        let (mut outcomes, mut abandoned) = (Vec::new(), Vec::new());
         for record in records {
             let AppliedRecordKind::Command {
                 command, events, ..
@@ -24,6 +31,7 @@ impl AppliedSink for Waits {
                     .iter()
                     .filter_map(|event| event_outcome(record.at, event)),
             );
+            abandoned.extend(events.iter().filter_map(abandoned_grant));
             resource_freed |= frees_resource(events);
             self.counters.record(command, events);
         }
@@ -31,6 +39,16 @@ impl AppliedSink for Waits {
             && let Some(index) = self.calls.complete(outcomes)
         {
             self.remote_grant.send_replace(index);
+        }
+        // After the outcomes, so that the next waiter gets its grant instead.
+        for (resource, holder) in abandoned {
+            let calls = self.calls.recall(resource, holder, clock::now());
+            if calls > 0 {
+                tracing::info!(
+                    %resource, %holder, calls,
+                    "a grant expired without a renewal: waiters that may be frozen must repeat their requests"
+                );
+            }
         }
         if resource_freed {
             self.resource_freed.notify_one();
@@ -49,6 +67,20 @@ impl AppliedSink for Waits {
 fn frees_resource(events: &[Event]) -> bool {
     let ended = |event: &&Event| matches!(event, Event::Ended { .. });
     events.iter().filter(ended).count() > 1
+}
+
+/// Returns the resource and the holder if a grant has expired without any renewal.
+fn abandoned_grant(event: &Event) -> Option<(&ResourceName, &Holder)> {
+    match event {
+        Event::Ended {
+            resource,
+            holder,
+            how: EndedHow::Expired,
+            renewals: 0,
+            ..
+        } => Some((resource, holder)),
+        _ => None,
+    }
 }
 
 fn event_outcome(at: LogId, event: &Event) -> Option<(RequestKey, WaitOutcome)> {

@@ -2,6 +2,7 @@
 
 mod elections;
 mod floors;
+mod frozen_waiters;
 mod invalid_calls;
 mod leases;
 mod members;

@@ -5,14 +5,14 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use fencepost_proto::v1::AcquireRequest;
+use fencepost_proto::v1::{AcquireRequest, AskedAt, InspectRequest};
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
 
 use super::{caller::Caller, client::RunState};
-use crate::rng::Rng;
+use crate::{history::calls::Response, rng::Rng};
 
 /// Longer than any run.
 const FOREVER_MS: u64 = 3_600_000;
@@ -22,6 +22,9 @@ pub(super) const HELD: &str = "long/held";
 
 /// No waiter claims its grant, so its queue moves every 2 s.
 const UNCLAIMED: &str = "long/unclaimed";
+
+/// Its waiters come in groups, from processes that then freeze.
+const FROZEN: &str = "long/frozen";
 
 /// Runs until [`RunState::stop`] is set. `callers` has one for each node.
 pub async fn run(callers: Vec<Caller>, mut rng: Rng, state: RunState) {
@@ -49,6 +52,7 @@ pub async fn run(callers: Vec<Caller>, mut rng: Rng, state: RunState) {
         match (resource, rng.below(7)) {
             (HELD, 0) => waiters.spawn(waiter.race_with_detachment()),
             (HELD, 1) => waiters.spawn(waiter.die_after_retry()),
+            (UNCLAIMED, 0 | 1) => waiters.spawn(waiter.freeze_with_siblings()),
             _ => waiters.spawn(waiter.wander(callers.clone())),
         };
         sleep(rng.millis(50, 800)).await;
@@ -87,6 +91,32 @@ impl LongWaiter {
             }
         }
         half_open.join_all().await;
+    }
+
+    /// One process sends several requests. Its calls stay open, but it claims no grant and repeats no request.
+    async fn freeze_with_siblings(self) {
+        let inspect = InspectRequest {
+            resource: FROZEN.into(),
+            ..Default::default()
+        };
+        let response = self
+            .caller
+            .call(inspect.into(), Duration::from_secs(1))
+            .await;
+        let header = response.as_ref().and_then(Response::header);
+        let asked_at = header.map(|header| AskedAt {
+            cluster_id: header.cluster_id.clone(),
+            applied_index: header.applied_index,
+        });
+        let requests = (0..5).map(|number| AcquireRequest {
+            resource: FROZEN.into(),
+            holder: format!("{}:{number}", self.request.holder),
+            ttl_ms: 1_200,
+            asked_at: asked_at.clone(),
+            ..self.request.clone()
+        });
+        let calls: JoinSet<_> = requests.map(|request| self.call(request)).collect();
+        calls.join_all().await;
     }
 
     /// The first call stays half-open, and must not keep the position.

@@ -1,5 +1,5 @@
 //! ATTACHED: a waiter is not detached while its call is open, and not within 2 s after it was sent. In a healthy cluster,
-//! it keeps its position for 2 s after the call has closed, and then loses it.
+//! it keeps its position for 2 s after the call has closed, or for 3.5 s after a recall, and then loses it.
 //!
 //! A node that cannot reach the leader must end its waiting calls in time. So only a fault of the node itself, or of its
 //! links to the client, explains that a waiter with an open call is detached.
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use fencepost_proto::v1::LeftHow;
 
-use super::{CallHistory, Verdict, require, state::RequestStatus};
+use super::{CallHistory, Verdict, failure::is_recalled, require, state::RequestStatus};
 use crate::{
     checks::CheckResult,
     history::{Timestamp, audit::AuditLine, calls::Call},
@@ -19,6 +19,12 @@ const KEPT_MIN: Duration = Duration::from_millis(1_850);
 
 /// The same 2 s, one interval of the reports, and one of the leader's checks.
 const KEPT_MAX: Duration = Duration::from_millis(2_650);
+
+/// A recalled call counts as open for another 1.5 s.
+fn counts_until(call: &Call) -> Timestamp {
+    let more = Duration::from_millis(1_500) * u32::from(is_recalled(call));
+    call.closed_at.saturating_add(more)
+}
 
 pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
     let (mut checked, mut violations) = (0, Vec::new());
@@ -64,7 +70,7 @@ fn check_detachment(history: &CallHistory<'_>, request: &str, line: &AuditLine) 
     for call in calls.filter(|call| call.sent_at + KEPT_MIN <= at) {
         let healthy = &circumstances.healthy;
         let is_explained = match healthy.contains(&call.sent_at) && healthy.contains(&at) {
-            true => call.closed_at.saturating_add(KEPT_MIN) <= at,
+            true => counts_until(call).saturating_add(KEPT_MIN) <= at,
             false => {
                 circumstances.is_impaired(call.node, call.sent_at..line.seen_at)
                     || call.closed_at < at.min(history.not_before(line.index))
@@ -113,14 +119,14 @@ fn check_abandoned(history: &CallHistory<'_>, request: &str) -> Verdict {
         let mut current = calls().filter(|(_, sent)| sent.attempt.max(1) >= attempt);
         circumstances.healthy.contains(&closed_at)
             && circumstances.healthy.contains(&limit)
-            && current.all(|(call, _)| call.closed_at <= closed_at || call.sent_at > limit)
+            && current.all(|(call, _)| counts_until(call) <= closed_at || call.sent_at > limit)
             && history
                 .state(history.applied_by(limit))
                 .waiter(request)
                 .is_some()
     };
     require(
-        !calls().any(|(call, _)| is_kept(call.closed_at)),
+        !calls().any(|(call, _)| is_kept(counts_until(call))),
         "a waiter without a call stayed in the queue",
     )
 }

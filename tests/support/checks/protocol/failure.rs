@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use fencepost_proto::v1::WatchEventKind;
 use tonic::Code;
 
 use super::{CallHistory, Verdict, key, require, state::RequestStatus};
@@ -16,6 +17,12 @@ use crate::{
 
 /// In the message of a call whose request was queued, and whose node saw no outcome until the deadline.
 pub(super) const DEADLINE_IN_QUEUE: &str = "deadline passed while it waited in the queue";
+
+/// Whether the node has ended this waiting call to find out if its caller is frozen.
+pub(super) fn is_recalled(call: &Call) -> bool {
+    call.failure()
+        .is_some_and(|it| it.message.contains("show that it is not frozen"))
+}
 
 /// A node answers up to 50 ms before the deadline, on a clock with another rate.
 const DEADLINE_RESERVE: Duration = Duration::from_millis(100);
@@ -78,6 +85,13 @@ fn check_cause(history: &CallHistory<'_>, call: &Call, failure: &CallFailure) ->
                 }),
                 "the node had applied the end of the wait",
             );
+        }
+        // The node may lag, so the expiry may be older than the call.
+        (_, Request::Acquire(sent)) if is_recalled(call) => {
+            let mut events = (1..=*during.end()).flat_map(|index| &history.step(index).events);
+            sent.asked_at.is_some()
+                && events
+                    .any(|it| it.kind() == WatchEventKind::Expired && it.resource == sent.resource)
         }
         ("OVERLOADED" | "NO_LEADER" | "NOT_LEADER" | "STOPPING" | "UNKNOWN_OUTCOME", _) => true,
         _ => false,

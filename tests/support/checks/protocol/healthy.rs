@@ -1,12 +1,12 @@
 //! HEALTHY: before the first fault, the leader stays the same, and each call gets its answer in time. A waiting call stays
-//! open until its wait ends. A watch delivers its events in time, and reports progress.
+//! open until its wait ends or it is recalled. A watch delivers its events in time, and reports progress.
 
 use std::time::Duration;
 
 use fencepost_proto::v1::{WatchRequest, WatchResponse};
 use tonic::Code;
 
-use super::{CallHistory, Verdict, key, require, response::watched_events};
+use super::{CallHistory, Verdict, failure::is_recalled, key, require, response::watched_events};
 use crate::{
     checks::CheckResult,
     history::calls::{Call, Request, Response},
@@ -36,7 +36,10 @@ fn check_call(history: &CallHistory<'_>, call: &Call) -> Verdict {
         let answer_by = call.sent_at + circumstances.call_time;
         let had_no_time = call.deadline.is_some_and(|deadline| deadline < answer_by)
             && failure.message.contains("the deadline passed");
-        require(is_available || had_no_time, "the call has failed")?;
+        require(
+            is_available || had_no_time || is_recalled(call),
+            "the call has failed",
+        )?;
     }
     let overdue_at = end.saturating_sub(circumstances.call_time);
     if overdue_at <= call.sent_at {

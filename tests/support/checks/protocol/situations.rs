@@ -8,8 +8,12 @@ use fencepost_proto::v1::{
 };
 
 use super::{
-    CallHistory, contact::knows_isolation, failure::DEADLINE_IN_QUEUE, fresh::linearized_at, grace,
-    key, resume_key, state::RequestStatus,
+    CallHistory,
+    contact::knows_isolation,
+    failure::{DEADLINE_IN_QUEUE, is_recalled},
+    fresh::linearized_at,
+    grace, key, resume_key,
+    state::RequestStatus,
 };
 use crate::history::{
     audit::AuditLine,
@@ -261,7 +265,7 @@ impl CallHistory<'_> {
         ]
     }
 
-    fn wait_situations(&self, call: &Call) -> [(&'static str, bool); 4] {
+    fn wait_situations(&self, call: &Call) -> [(&'static str, bool); 5] {
         let copies = match &call.request {
             Request::Acquire(sent) => &self.copies[&key(sent)][..],
             _ => &[],
@@ -280,6 +284,7 @@ impl CallHistory<'_> {
                 "half-open after a retry at another node",
                 is_same_node == Some(false),
             ),
+            ("recalled after an abandoned grant", is_recalled(call)),
             (
                 "unacknowledged in the queue",
                 says("leader while the call waited"),

@@ -94,12 +94,17 @@ impl Method for Acquire {
             // The forwarded call may first need a connection or a turn, and a leader before 0.1.3 does not count it.
             backend.waits.call_retried.notify_one();
         }
-        waiting.map(Some).map_err(|why| match why {
+        let mut waiting = waiting.map_err(|why| match why {
             WaitError::Stopping => node_stopping(),
             WaitError::TooMany { .. } | WaitError::TooManyFromClient { .. } => {
                 Failure::new(Reason::Limit, why.to_string())
             }
-        })
+        })?;
+        // Only a caller that retries has a use for `asked_at`. Others, such as scripts with JSON, may give up after a recall.
+        if validated.asked_at.is_some() {
+            waiting.allow_recall(validated.resource.clone(), validated.holder.clone());
+        }
+        Ok(Some(waiting))
     }
 
     async fn execute(
@@ -174,13 +179,16 @@ impl Method for Acquire {
         if response.outcome.is_some() {
             return Ok(response);
         }
-        let Some(mut waiting) = waiting else {
+        let Some(waiting) = waiting else {
             let message = "the leader queued a request that did not ask to wait";
             return Err(Failure::new(Reason::UnknownOutcome, message));
         };
         let queued_at = response.header.map_or(0, |header| header.applied_index);
-        match tokio::time::timeout_at(deadline.into(), waiting.outcome()).await {
-            Ok(outcome) => backend.wait_response(outcome, queued_at),
+        match tokio::time::timeout_at(deadline.into(), waiting.wait_in_queue(clock::now())).await {
+            Ok(Some(outcome)) => backend.wait_response(outcome, queued_at),
+            Ok(None) => Err(backend.node.retry_elsewhere(
+                "a grant of this lock was abandoned, so this waiter must show that it is not frozen",
+            )),
             Err(_) => Err(Failure::deadline(
                 "the call's deadline passed while it waited in the queue: to keep its position, send \
                  the same request id again within 1.5 s, with a higher attempt",
