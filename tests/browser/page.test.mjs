@@ -151,6 +151,22 @@ test("an empty cluster is healthy and holds nothing", async (t) => {
   await screenshot(page, "empty");
 });
 
+test("the oldest locks come first on request, also in a search and after a reload", async (t) => {
+  const cluster = await startCluster(t);
+  for (const resource of ["leader", "jobs/b", "jobs/a"]) await acquire(cluster, resource, "worker");
+  const page = await open(t, (await cluster.ui()).url);
+  await lists(page, ["jobs/a", "jobs/b", "leader"]);
+  await page.getByRole("button", { name: "Oldest first", pressed: false }).click();
+  await lists(page, ["leader", "jobs/b", "jobs/a"]);
+  await page.fill("#search", "jobs/");
+  await lists(page, ["jobs/b", "jobs/a"]);
+  await page.reload();
+  await lists(page, ["jobs/b", "jobs/a"]);
+  await screenshot(page, "oldest");
+  await page.getByRole("button", { name: "Oldest first", pressed: true }).click();
+  await lists(page, ["jobs/a", "jobs/b"]);
+});
+
 test("a busy cluster shows the longest queues first, and who held a lock", async (t) => {
   const cluster = await startCluster(t);
   const report = "reports/nightly";

@@ -80,6 +80,30 @@ async fn waiters_are_shown_in_order_and_the_longest_queue_first() {
     assert!(table.ends_with(" 2  first\n"), "{table}");
 }
 
+#[tokio::test]
+async fn list_shows_ages_and_finds_old_locks() {
+    let mut cluster = Cluster::new(1).await;
+    cluster.start_and_wait().await;
+    let endpoints = cluster.endpoints();
+    let run = async |args: &[&str]| fencepost(&[args, &["--endpoints", &endpoints]].concat()).await;
+    run(&["acquire", "job", "--ttl", "2h"]).await;
+    let age_ms = eventually("the lock is old enough", TIMEOUT, async || {
+        let list = run(&["list", "--older-than", "1s", "-o", "json"]).await;
+        list.json()["grants"][0]["age_ms"].as_u64()
+    })
+    .await;
+    assert!((1_000..600_000).contains(&age_ms), "{age_ms}");
+    let table = run(&["list"]).await.stdout;
+    let ages = Vec::from_iter(
+        table
+            .lines()
+            .filter_map(|line| line.split_whitespace().nth(2)),
+    );
+    assert!(ages[0] == "AGE" && ages[1].ends_with('s'), "{table}");
+    let none = run(&["list", "--older-than", "1h"]).await.stdout;
+    assert_eq!(none, "Nothing has been held for longer than 1h.\n");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn more_rows_than_a_page_appear_once_and_in_order() {
     const ROWS: u64 = 1_010;
@@ -197,7 +221,11 @@ async fn commands_say_what_an_old_node_lacks() {
         inspected.contains("since     2023-11-14T22:13:20.000Z\n"),
         "{inspected}"
     );
-    for args in [["list", "--contended"], ["history", "jobs"]] {
+    for args in [
+        ["list", "--contended"],
+        ["list", "--older-than=1h"],
+        ["history", "jobs"],
+    ] {
         let run = run(&args).await;
         assert_eq!(run.code, Some(1), "{}", run.stderr);
         for part in ["its version is older", "Upgrade the nodes"] {

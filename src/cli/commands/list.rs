@@ -1,6 +1,7 @@
 //! `fencepost list`: shows the held resources, and how many wait for each.
 
 use std::io::Write;
+use std::time::Duration;
 
 use fencepost::{Client, Error, LiveGrant, Lock};
 use serde::Serialize;
@@ -15,9 +16,12 @@ use crate::text::shell::quote;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+AGE is the time since the grant, and LEFT the time until its lease ends unless it is renewed.
+
 Examples:
   fencepost list
   fencepost list --contended
+  fencepost list jobs/ --older-than 2h
   fencepost list jobs/ --output json | jq -r '.grants[].token'")]
 pub(crate) struct Args {
     /// List only resources whose names start with this prefix
@@ -27,12 +31,18 @@ pub(crate) struct Args {
     /// List only resources that have waiters, the longest queue first
     #[arg(long)]
     contended: bool,
+
+    /// List only locks that have been held for longer than this, such as 30m or 2h
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    older_than: Option<Duration>,
 }
 
 struct ListedGrant {
     grant: LiveGrant,
     /// `None` if the cluster is too old to report it.
     queue: Option<u32>,
+    /// By the leader's clock, which an old cluster does not report either.
+    age: Option<Duration>,
 }
 
 #[derive(Serialize)]
@@ -40,6 +50,7 @@ struct ListedJson<'a> {
     #[serde(flatten)]
     grant: GrantJson<'a>,
     queue: Option<u32>,
+    age_ms: Option<u64>,
 }
 
 /// Prints each page as it arrives. A long list needs little memory, and `| head` ends it early.
@@ -52,16 +63,19 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let (mut columns, mut count) = (None, 0_u64);
     let mut stdout = console::stdout(caller.output).buffered();
     loop {
-        let page = pages.read(&caller.client).await.map_err(|error| {
+        let mut page = pages.read(&caller.client).await.map_err(|error| {
             let failure = caller.report_error(&error, &NextStep::none());
             match error.is_unsupported() {
-                true => failure.hint("Upgrade the nodes, or leave out --contended."),
+                true => {
+                    failure.hint("Upgrade the nodes, or leave out --contended and --older-than.")
+                }
                 false => failure,
             }
         })?;
-        // The widths of the first page apply to the whole table.
-        let columns = columns.get_or_insert_with(|| fit_columns(&page));
+        page.retain(|listed| args.older_than.is_none() || listed.age > args.older_than);
         for listed in &page {
+            // The widths of the first page apply to the whole table.
+            let columns = columns.get_or_insert_with(|| fit_columns(&page));
             match (caller.output, count) {
                 (OutputFormat::Json, 0) => write!(stdout, "{{\"grants\":[")?,
                 (OutputFormat::Json, _) => write!(stdout, ",")?,
@@ -84,7 +98,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         (OutputFormat::Human, 0) => writeln!(stdout, "{}", nothing_found(&args))?,
         (OutputFormat::Human, _) if pages.is_old_cluster => writeln!(
             stdout,
-            "\nThe node or its leader is too old to list the lengths of queues."
+            "\nThe node or its leader is too old to list the lengths of queues and the ages of grants."
         )?,
         (OutputFormat::Human, _) => {}
     }
@@ -105,31 +119,40 @@ impl Pages<'_> {
             let page = client.contended(prefix, page_size(), token.as_deref());
             let page = page.await?;
             self.next = page.next;
-            return Ok(held(page.locks));
+            return Ok(held(page.locks, page.now_unix_ms));
         }
         if !self.is_old_cluster {
             match client.locks(prefix, page_size(), token.as_deref()).await {
                 // Both calls have the same page tokens.
-                Err(error) if error.is_unsupported() => self.is_old_cluster = true,
+                Err(error) if error.is_unsupported() && self.args.older_than.is_none() => {
+                    self.is_old_cluster = true;
+                }
                 page => {
                     let page = page?;
                     self.next = page.next;
-                    return Ok(held(page.locks));
+                    return Ok(held(page.locks, page.now_unix_ms));
                 }
             }
         }
         let page = client.list(prefix, page_size(), token.as_deref()).await?;
         self.next = page.next;
-        let listed = |grant| ListedGrant { grant, queue: None };
+        let listed = |grant| ListedGrant {
+            grant,
+            queue: None,
+            age: None,
+        };
         Ok(page.grants.into_iter().map(listed).collect())
     }
 }
 
 /// Leaves out a resource that is between two holders.
-fn held(locks: Vec<Lock>) -> Vec<ListedGrant> {
+fn held(locks: Vec<Lock>, now_unix_ms: u64) -> Vec<ListedGrant> {
     let listed = |lock: Lock| {
+        let grant = lock.grant?;
+        let age_ms = now_unix_ms.saturating_sub(grant.granted_at_unix_ms);
         Some(ListedGrant {
-            grant: lock.grant?,
+            grant,
+            age: Some(Duration::from_millis(age_ms)),
             queue: Some(lock.queue),
         })
     };
@@ -137,10 +160,11 @@ fn held(locks: Vec<Lock>) -> Vec<ListedGrant> {
 }
 
 fn nothing_found(args: &Args) -> String {
-    let state = if args.contended {
-        "has waiters"
-    } else {
-        "is held"
+    let state = match (args.contended, args.older_than.map(duration::human)) {
+        (false, None) => "is held".to_owned(),
+        (true, None) => "has waiters".to_owned(),
+        (false, Some(age)) => format!("has been held for longer than {age}"),
+        (true, Some(age)) => format!("has waiters and has been held for longer than {age}"),
     };
     match args.prefix.as_str() {
         "" => format!("Nothing {state}."),
@@ -148,16 +172,17 @@ fn nothing_found(args: &Args) -> String {
     }
 }
 
-fn header() -> [String; 5] {
-    ["RESOURCE", "TOKEN", "LEFT", "QUEUE", "HOLDER"].map(str::to_owned)
+fn header() -> [String; 6] {
+    ["RESOURCE", "TOKEN", "AGE", "LEFT", "QUEUE", "HOLDER"].map(str::to_owned)
 }
 
 impl ListedGrant {
-    fn cells(&self) -> [String; 5] {
+    fn cells(&self) -> [String; 6] {
         let queue = self.queue.map(|queue| queue.to_string());
         [
             self.grant.resource.to_string(),
             self.grant.token.to_string(),
+            self.age.map_or_else(|| "?".to_owned(), duration::short),
             duration::human(self.grant.remaining),
             queue.unwrap_or_else(|| "?".to_owned()),
             self.grant.holder.to_string(),
@@ -168,13 +193,14 @@ impl ListedGrant {
         ListedJson {
             grant: GrantJson::new(&self.grant),
             queue: self.queue,
+            age_ms: self.age.map(duration::millis),
         }
     }
 }
 
-fn fit_columns(grants: &[ListedGrant]) -> Columns<5> {
+fn fit_columns(grants: &[ListedGrant]) -> Columns<6> {
     let rows = grants.iter().map(ListedGrant::cells);
     let rows: Vec<_> = [header()].into_iter().chain(rows).collect();
     let (left, right) = (Align::Left, Align::Right);
-    Columns::fit([left, right, right, right, left], &rows)
+    Columns::fit([left, right, right, right, right, left], &rows)
 }

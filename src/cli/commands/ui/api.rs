@@ -26,6 +26,9 @@ enum Query {
         prefix: String,
         page: Option<String>,
     },
+    Oldest {
+        prefix: String,
+    },
     Lock(ResourceName),
     History(ResourceName),
     Events {
@@ -58,6 +61,7 @@ impl Query {
                 prefix: prefix()?,
                 page: Some(field("page")).filter(|token| !token.is_empty()),
             },
+            "/api/oldest" => Self::Oldest { prefix: prefix()? },
             "/api/lock" => Self::Lock(resource()?),
             "/api/history" => Self::History(resource()?),
             "/api/events" => Self::Events { prefix: prefix()? },
@@ -70,7 +74,7 @@ impl Query {
         Duration::from_millis(match self {
             Self::Locks { .. } | Self::Lock(_) | Self::Events { .. } => 900,
             Self::Cluster | Self::Caller | Self::Usage => 1900,
-            Self::History(_) => 2900,
+            Self::History(_) | Self::Oldest { .. } => 2900,
         })
     }
 
@@ -78,7 +82,7 @@ impl Query {
     fn age_max(&self) -> Duration {
         Duration::from_secs(match self {
             Self::Locks { .. } | Self::Lock(_) | Self::Events { .. } => 4,
-            Self::History(_) | Self::Usage => 7,
+            Self::History(_) | Self::Oldest { .. } | Self::Usage => 7,
             // The check of the members waits for those that hang.
             Self::Cluster | Self::Caller => 10,
         })
@@ -90,6 +94,7 @@ impl Query {
             Self::Caller => cluster::caller(&client).await,
             Self::Usage => cluster::usage(&client).await,
             Self::Locks { prefix, page } => locks::list(&client, prefix, page.as_deref()).await,
+            Self::Oldest { prefix } => locks::oldest(&client, prefix).await,
             Self::Lock(resource) => locks::details(&client, resource).await,
             Self::History(resource) => locks::history(&client, resource).await,
             Self::Events { prefix } => match events::follow(&client, prefix, &slot).await {

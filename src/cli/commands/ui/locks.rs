@@ -4,10 +4,14 @@ use fencepost::{Client, Error, GrantRecord, GrantStart, LiveGrant, Lock};
 use fencepost_core::resource::ResourceName;
 use serde_json::{Value, json};
 
+use crate::session::page_size;
 use crate::text::duration::millis;
 
 /// The length of each list on the page.
 const PAGE_SIZE: u32 = 100;
+
+/// The cluster lists locks by name, so the search for the oldest must read them all. An open page repeats it.
+const SEARCHED_MAX: usize = 10_000;
 
 /// With more grants, the timeline becomes unreadable.
 const GRANTS_MAX: usize = 50;
@@ -39,6 +43,30 @@ pub(super) async fn list(
             "held": contended.counts.held,
             "held_is_partial": contended.counts.held_is_partial,
             "contended": contended.counts.contended,
+        },
+    }))
+}
+
+/// Returns the locks that have been held the longest, among the first [`SEARCHED_MAX`] by name.
+pub(super) async fn oldest(client: &Client, prefix: &str) -> Result<Value, Error> {
+    let mut page = client.locks(prefix, page_size(), None).await?;
+    let mut locks = std::mem::take(&mut page.locks);
+    while page.next.is_some() && locks.len() < SEARCHED_MAX {
+        page = client
+            .locks(prefix, page_size(), page.next.as_deref())
+            .await?;
+        locks.append(&mut page.locks);
+    }
+    locks.sort_by_key(|lock| lock.grant.as_ref().map(|grant| grant.token.value()));
+    let shown = locks.iter().take(PAGE_SIZE as usize);
+    Ok(json!({
+        "prefix": prefix,
+        "locks": shown.map(|one| lock(one, page.now_unix_ms)).collect::<Value>(),
+        "next": null,
+        "counts": {
+            "held": locks.len(),
+            "held_is_partial": page.next.is_some(),
+            "contended": locks.iter().filter(|lock| lock.queue > 0).count(),
         },
     }))
 }

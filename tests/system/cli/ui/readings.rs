@@ -5,6 +5,7 @@ use std::time::Duration;
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::fake::{Action, FakeNode, grant};
 use fencepost_testing::{binary, nodes::Cluster, running::Running};
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::{Ui, column};
@@ -51,6 +52,24 @@ async fn locks_come_with_their_queues_holders_and_events() {
     let is_complete =
         |feed: &Value| column(&feed["events"], "kind") == json!(["queued", "granted"]);
     ui.data("/api/events?prefix=jobs/b", is_complete).await;
+}
+
+#[tokio::test]
+async fn the_oldest_lock_is_found_beyond_the_first_page_of_names() {
+    let mut cluster = Cluster::new(1).await;
+    cluster.start_and_wait().await;
+    for resource in ["leader", "jobs/z", "jobs/y"] {
+        acquire(&cluster, resource).await;
+    }
+    for batch in 0..20 {
+        let names = Vec::from_iter((0..50).map(|number| format!("jobs/{batch}/{number}")));
+        join_all(names.iter().map(|name| acquire(&cluster, name))).await;
+    }
+    let ui = Ui::start(&cluster.endpoints(), &[]);
+    let list = ui.data("/api/oldest?prefix=jobs%2F", |_| true).await;
+    let names = column(&list["locks"], "resource");
+    assert_eq!(names.as_array().unwrap()[..2], ["jobs/z", "jobs/y"]);
+    assert_eq!(list["counts"]["held"], 1_002);
 }
 
 #[tokio::test]

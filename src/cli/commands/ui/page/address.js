@@ -1,6 +1,6 @@
-// The fragment of the page's address. It brings the secret, and holds the search and the open lock.
+// The fragment of the page's address. It brings the secret, and holds the search, the order and the open lock.
 
-/** @typedef {{ prefix: string, lock: string }} View */
+/** @typedef {{ prefix: string, lock: string, order: string }} View */
 
 // A browser keeps this storage apart for each port, unlike cookies.
 const STORAGE_KEY = "fencepost-secret";
@@ -22,7 +22,7 @@ export function secret() {
  */
 export function readAddress() {
   const fields = new URLSearchParams(location.hash.slice(1));
-  const view = { prefix: fields.get("prefix") ?? "", lock: fields.get("lock") ?? "" };
+  const view = { prefix: fields.get("prefix") ?? "", lock: fields.get("lock") ?? "", order: fields.get("order") ?? "" };
   const given = fields.get("secret");
   if (given !== null) {
     secretOfLink = encodeURIComponent(given);

@@ -17,9 +17,12 @@ export function showLocks(reading, view, page) {
   const list = reading.data;
   update(byId("locks-note"), markStale(byId("locks"), reading), list && describeCounts(list));
   update(byId("locks-body"), list ? lockTable(list, view, page) : noData(reading));
+  const isByAge = view.order === "oldest";
+  byId("oldest").setAttribute("aria-pressed", String(isByAge));
   const hasPages = page > 1 || Boolean(list?.next);
   update(
     byId("pages"),
+    isByAge && list && describeOldest(list),
     hasPages && h("span", { class: "note" }, `Page ${page}`),
     hasPages && h("button", { id: "previous", type: "button", "aria-disabled": page === 1 && "true" }, "Previous"),
     hasPages && h("button", { id: "next", type: "button", "aria-disabled": !list?.next && "true" }, "Next"),
@@ -51,6 +54,19 @@ function describeCounts({ counts }) {
   if (!counts) return "The nodes are too old to list queues.";
   const held = `${number(counts.held)}${counts.held_is_partial ? "+" : ""} held`;
   return counts.contended > 0 ? `${held}, ${number(counts.contended)} with a queue` : held;
+}
+
+/**
+ * Says which locks the list of the oldest leaves out.
+ * @param {Locks} list
+ * @returns {Element | null}
+ */
+function describeOldest({ locks, counts }) {
+  if (!counts || counts.held <= locks.length) return null;
+  const rest = counts.held_is_partial
+    ? `the first ${number(counts.held)} names. Narrow the search, or run "fencepost list --older-than".`
+    : `${number(counts.held)} locks`;
+  return h("span", { class: "note" }, `The ${locks.length} oldest of ${rest}`);
 }
 
 /**

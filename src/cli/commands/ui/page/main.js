@@ -80,7 +80,8 @@ function refresh() {
   cluster.follow("api/cluster", isRunning);
   caller.follow("api/caller", isRunning);
   usage.follow(caller.reading.data?.name ? "api/usage" : null, isRunning);
-  locks.follow(knowsCaller ? url("locks", { prefix: prefix(), page: pageTokens.at(-1) ?? "" }) : null, isRunning);
+  const list = view.order === "oldest" ? "oldest" : "locks";
+  locks.follow(knowsCaller ? url(list, { prefix: prefix(), page: pageTokens.at(-1) ?? "" }) : null, isRunning);
   // Recent events can be many. They must not delay the list.
   const hasList = Boolean(locks.reading.data ?? locks.reading.error);
   events.follow(hasList ? url("events", { prefix: prefix() }) : null, isRunning);
@@ -106,7 +107,7 @@ function updateTabStops() {
 function navigate() {
   const before = view;
   view = readAddress();
-  if (view.prefix !== before.prefix) {
+  if (view.prefix !== before.prefix || view.order !== before.order) {
     pageTokens = [];
     byId("locks-body").scrollTop = 0;
     if (search.value !== view.prefix) search.value = view.prefix;
@@ -128,7 +129,7 @@ function navigate() {
 /** @param {string} name the lock to show */
 function searchAndOpen(name) {
   clearTimeout(typingTimer);
-  const target = href({ prefix: search.value, lock: name });
+  const target = href({ ...view, prefix: search.value, lock: name });
   if (name === view.lock) history.replaceState(null, "", target);
   else history.pushState(null, "", target);
   navigate();
@@ -155,6 +156,9 @@ byId("search-form").addEventListener("submit", (event) => {
   searchAndOpen(name === "" || name.endsWith("/") ? view.lock : name);
 });
 byId("close").addEventListener("click", () => searchAndOpen(""));
+byId("oldest").addEventListener("click", () => {
+  location.hash = href({ ...view, order: view.order === "oldest" ? "" : "oldest" });
+});
 byId("pages").addEventListener("click", turnPage);
 byId("pause").addEventListener("click", () => {
   isPaused = !isPaused;
