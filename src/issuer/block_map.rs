@@ -53,6 +53,15 @@ impl<K: Ord, V> BlockMap<K, V> {
         entries.map(|(key, value)| (key, value))
     }
 
+    /// Returns the values whose keys are at least `first`.
+    pub(super) fn values_from(&self, first: K) -> impl Iterator<Item = &V> {
+        let blocks = self.blocks[self.block_for(&first)..].iter();
+        blocks
+            .flat_map(|block| block.iter())
+            .skip_while(move |(key, _)| *key < first)
+            .map(|(_, value)| value)
+    }
+
     pub(super) fn first_key(&self) -> Option<&K> {
         self.iter().next().map(|(key, _)| key)
     }

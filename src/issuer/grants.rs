@@ -44,6 +44,17 @@ pub(super) fn charged_bytes(resource: &ResourceName, holder: &Holder) -> u64 {
     GRANT_BYTES + (resource.as_str().len() + holder.as_str().len()) as u64
 }
 
+/// The grants that were live at one moment. It can be searched while the state changes.
+#[derive(Debug)]
+pub struct GrantsCopy(pub(super) BlockMap<TokenValue, GrantRecord>);
+
+impl GrantsCopy {
+    /// Returns the grants whose tokens are at least `first`, oldest first.
+    pub fn starting_at(&self, first: TokenValue) -> impl Iterator<Item = &Grant> {
+        self.0.values_from(first).map(|live| &live.grant)
+    }
+}
+
 /// All live grants, at most one for each resource. Both maps share the strings of the names.
 #[derive(Debug, Default)]
 pub(super) struct Grants {
@@ -99,7 +110,7 @@ impl Grants {
         self.by_token.last_key().copied()
     }
 
-    /// Returns a copy of all records for a snapshot, sorted by token.
+    /// Returns a copy of all records, sorted by token.
     pub(super) fn records(&self) -> BlockMap<TokenValue, GrantRecord> {
         self.by_token.clone()
     }

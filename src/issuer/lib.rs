@@ -51,6 +51,7 @@ pub use command::{
 };
 pub use commit_times::CommitTimes;
 pub use event::Event;
+pub use grants::GrantsCopy;
 pub use holders::CallerCounts;
 pub use lease_clock::LeaseClock;
 pub use log_id::{InvariantViolation, LogId};

@@ -16,6 +16,7 @@ mod forwarding;
 mod grants;
 mod invalid_inputs;
 mod json_api;
+mod lock_ages;
 mod metrics;
 #[allow(dead_code, reason = "tests/system uses the rest")]
 mod nodes;

@@ -6,7 +6,7 @@ use fencepost_core::resource::{Holder, IssuerName, ResourceName};
 use fencepost_core::token::{Token, TokenValue};
 
 use crate::requests::FinalOutcome;
-use crate::{CallerCounts, LogId, RequestKey, Waiter};
+use crate::{CallerCounts, GrantsCopy, LogId, RequestKey, Waiter};
 
 use super::{Bounds, Machine};
 
@@ -309,6 +309,12 @@ impl Machine {
     /// Returns all live grants, oldest first.
     pub fn grants(&self) -> impl Iterator<Item = &Grant> {
         self.grants.iter().map(|live| &live.grant)
+    }
+
+    /// Returns a copy of the live grants. It shares their memory, so it is quick to make even for a million.
+    #[must_use]
+    pub fn copy_grants(&self) -> GrantsCopy {
+        GrantsCopy(self.grants.records())
     }
 
     /// Returns all live grants, each with the index of the entry that started its current lease.

@@ -162,6 +162,12 @@ impl Config {
         self.is_on("avoid-leading")
     }
 
+    pub(crate) fn age_prefixes(&self) -> Vec<String> {
+        let raw = self.raw_values.get(settings::AGE_PREFIXES);
+        raw.and_then(|raw| values::prefixes(&raw.text).ok())
+            .unwrap_or_default()
+    }
+
     pub(crate) fn has_json_api(&self) -> bool {
         !self.is_on("no-json-api")
     }

@@ -52,6 +52,9 @@ pub fn find_setting(name: &str) -> Option<&'static Setting> {
 /// The environment variable with the path of the configuration file.
 pub const CONFIG_ENV: &str = "FENCEPOST_CONFIG";
 
+/// The name of a setting whose value is a list. In TOML it may also be an array.
+pub(super) const AGE_PREFIXES: &str = "age-prefixes";
+
 const IDENTITY: &str = "Identity";
 const ADDRESSES: &str = "Addresses";
 const TLS: &str = "TLS";
@@ -59,6 +62,7 @@ const CLUSTER: &str = "Cluster";
 const TIMING: &str = "Timing";
 const STORAGE: &str = "Storage and limits";
 const OUTPUT: &str = "Logs";
+const METRICS: &str = "Metrics";
 
 const fn value(
     name: &'static str,
@@ -379,6 +383,16 @@ pub const SETTINGS: &[Setting] = &[
         OUTPUT,
         "The log level: error, warn, info, debug or trace. It may also contain filters for \
          modules, such as `info,fencepost_server::raft=debug`.",
+    ),
+    value(
+        AGE_PREFIXES,
+        "PREFIX,...",
+        None,
+        METRICS,
+        "Up to 16 prefixes of resource names, such as `jobs/,leaders/`. The metrics show the age of \
+         the oldest grant and the oldest wait for each, so that an alert can watch jobs and ignore \
+         leaders. A resource counts for its longest prefix, or for the empty prefix if it has none. \
+         Use the same list on all nodes.",
     ),
 ];
 

@@ -6,7 +6,7 @@ use fencepost_core::{input_file, limits::CONFIG_FILE_BYTES_MAX};
 
 use super::{
     ConfigError,
-    settings::{SETTINGS, Setting, SettingKind},
+    settings::{AGE_PREFIXES, SETTINGS, Setting, SettingKind},
 };
 
 /// Where a value comes from.
@@ -201,6 +201,12 @@ fn toml_text(setting: &Setting, value: &toml::Value) -> Result<String, &'static 
         (SettingKind::Switch, Value::Boolean(on)) => Ok(on.to_string()),
         (SettingKind::Switch, _) => Err("true or false"),
         (_, Value::String(text)) => Ok(text.clone()),
+        (_, Value::Array(items)) if setting.name == AGE_PREFIXES => items
+            .iter()
+            .map(|item| item.as_str().filter(|item| !item.contains(',')))
+            .collect::<Option<Vec<_>>>()
+            .map(|items| items.join(","))
+            .ok_or("a list of strings without commas"),
         (SettingKind::Value, Value::Integer(number)) => Ok(number.to_string()),
         (SettingKind::Value, _) => Err("a string or a whole number"),
         (SettingKind::Peers, Value::Table(peers)) => peers

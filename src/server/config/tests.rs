@@ -422,3 +422,31 @@ fn a_setting_without_effect_causes_a_warning() {
             .contains("insecure has no effect")
     );
 }
+
+#[test]
+fn age_prefixes_are_a_text_with_commas_or_an_array() {
+    for sources in [
+        with_flag("age-prefixes", "jobs/, leaders/,jobs/,"),
+        with_file(sources(), "age_prefixes = 'jobs/,leaders/'"),
+        with_file(sources(), "age_prefixes = ['leaders/', 'jobs/', '']"),
+    ] {
+        let config = Config::from_sources(&sources).unwrap();
+        assert_eq!(config.age_prefixes(), ["jobs/", "leaders/"]);
+    }
+}
+
+#[test]
+fn age_prefixes_that_cannot_work_are_refused() {
+    let many = Vec::from_iter((0..17).map(|n| n.to_string())).join(",");
+    for (text, expected) in [
+        (&*many, "at most 16 prefixes, not 17"),
+        (&"a".repeat(161), "at most 160"),
+        ("jobs/*", "not `jobs/*`"),
+        ("[jobs/ leaders/]", "brackets"),
+    ] {
+        let error = error(&with_flag("age-prefixes", text));
+        assert!(error.contains(expected), "{error}");
+    }
+    let error = error(&with_file(sources(), "age_prefixes = ['a,b']"));
+    assert!(error.contains("without commas"), "{error}");
+}

@@ -12,8 +12,8 @@ use crate::{
 
 use super::{
     Config, ConfigError, RawValue, Sources,
-    settings::find_setting,
-    values::{advertised_address, boolean, duration, listen_address, number, size},
+    settings::{AGE_PREFIXES, find_setting},
+    values::{advertised_address, boolean, duration, listen_address, number, prefixes, size},
 };
 
 const MIB: u64 = 1 << 20;
@@ -314,6 +314,7 @@ fn build_config(validator: &mut Validator) -> Option<Config> {
     let audit_log = validator.optional("audit-log", path);
     let log_format = validator.required("log-format", log_format);
     let log_level = validator.required("log-level", log_level);
+    validator.optional(AGE_PREFIXES, prefixes);
     let (heartbeat, election_min, election_max) = timing?;
     let (node_id, cluster_setup, peer_advertise) = identity?;
     Some(Config {

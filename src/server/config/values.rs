@@ -1,10 +1,37 @@
 //! Parsers for the values of settings. Each error says what would be valid.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, SocketAddr},
     time::Duration,
 };
+
+use fencepost_core::resource::ResourceName;
+
+/// Each prefix adds two series to the metrics, and one search to a scrape.
+const PREFIXES_MAX: usize = 16;
+
+/// Parses prefixes of resource names, separated by commas. Repeated and empty ones are left out.
+pub(super) fn prefixes(text: &str) -> Result<Vec<String>, String> {
+    let given = text.split(',').map(str::trim);
+    let prefixes: BTreeSet<_> = given.filter(|prefix| !prefix.is_empty()).collect();
+    if prefixes.len() > PREFIXES_MAX {
+        let count = prefixes.len();
+        return Err(format!(
+            "must have at most {PREFIXES_MAX} prefixes, not {count}"
+        ));
+    }
+    for prefix in &prefixes {
+        ResourceName::new(*prefix).map_err(|error| format!("has an invalid prefix: {error}"))?;
+        // A pattern or a quoted list would match nothing, and its alert would never fire.
+        if prefix.ends_with('*') || prefix.starts_with(['[', '"', '\'']) {
+            return Err(format!(
+                "must be plain prefixes such as `jobs/,leaders/`, without `*`, brackets or quotes, not `{prefix}`"
+            ));
+        }
+    }
+    Ok(prefixes.into_iter().map(str::to_owned).collect())
+}
 
 pub(super) fn number(text: &str, min: u64, max: u64) -> Result<u64, String> {
     text.parse::<u64>()

@@ -13,6 +13,7 @@ use fencepost_issuer::Replica;
 use fencepost_tls::NodeTls;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
+use super::lock_ages::LockAges;
 use crate::{
     api::{Api, SERVICE_NAMES},
     clock::{self, GapDetector},
@@ -37,6 +38,7 @@ pub(super) struct HealthMonitor {
     pub(super) store: SharedStore,
     pub(super) metrics: Arc<Metrics>,
     pub(super) api: Api,
+    pub(super) lock_ages: LockAges,
     pub(super) client_connections: ConnectionLimit,
     pub(super) http_connections: ConnectionLimit,
     pub(super) tls: Option<NodeTls>,
@@ -243,8 +245,10 @@ pub(super) async fn end_health_watches(health: &HealthReporter) {
 
 impl ProbeHandler for HealthMonitor {
     fn metrics(&self) -> String {
-        let callers = self.api.caller_samples();
-        self.metrics.encode_with_callers(self.samples(), callers)
+        let mut configured = self.api.caller_samples();
+        configured.extend(self.lock_ages.samples(self.raft.state()));
+        self.metrics
+            .encode_with_configured(self.samples(), configured)
     }
 
     fn check_health(&self) -> Result<(), String> {

@@ -9,6 +9,7 @@ mod disk_warnings;
 mod error;
 mod health_monitor;
 mod listeners;
+mod lock_ages;
 mod observer;
 mod process;
 #[cfg(feature = "simulation")]
@@ -24,6 +25,7 @@ use fencepost_core::{limits::WAITERS_PER_RESOURCE_MAX, slew::SlewDetector};
 use fencepost_tls::{NodeTls, Port, TlsFiles};
 use futures_util::future::BoxFuture;
 use health_monitor::HealthMonitor;
+use lock_ages::LockAges;
 use observer::MetricsObserver;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -201,6 +203,7 @@ impl Node {
             store: Arc::clone(&store),
             metrics: Arc::clone(&metrics),
             api: api.clone(),
+            lock_ages: LockAges::new(config.age_prefixes()),
             client_connections,
             http_connections: ConnectionLimit::new("http", HTTP_CONNECTIONS_MAX),
             tls,

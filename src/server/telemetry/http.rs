@@ -12,7 +12,10 @@ use axum::{
 use fencepost_tls::PortTls;
 use tokio::net::TcpListener;
 
-use crate::port::{self, ConnectionLimit, Listener};
+use crate::{
+    blocking,
+    port::{self, ConnectionLimit, Listener},
+};
 
 /// Provides the responses of the HTTP port.
 pub trait ProbeHandler: Send + Sync + 'static {
@@ -61,7 +64,10 @@ pub(crate) async fn serve_on(
 }
 
 async fn metrics(State(probe): State<Arc<dyn ProbeHandler>>) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, OPEN_METRICS)], probe.metrics())
+    // The search for the oldest grants may have to pass a million others.
+    let page = blocking::spawn(move || probe.metrics()).await;
+    page.map(|page| ([(header::CONTENT_TYPE, OPEN_METRICS)], page))
+        .map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 async fn healthz(State(probe): State<Arc<dyn ProbeHandler>>) -> impl IntoResponse {

@@ -8,7 +8,7 @@ use prometheus_client::encoding::text::encode;
 
 use super::{
     handles::{Counter, Histogram},
-    samples::{CallerSample, Sample},
+    samples::{ConfiguredSample, Sample},
     table::Metrics,
 };
 
@@ -81,15 +81,15 @@ impl Metrics {
 
     /// Encodes all metrics and the given samples in the OpenMetrics text format.
     pub fn encode(&self, samples: Vec<Sample>) -> String {
-        self.encode_with_callers(samples, Vec::new())
+        self.encode_with_configured(samples, Vec::new())
     }
 
-    pub(crate) fn encode_with_callers(
+    pub(crate) fn encode_with_configured(
         &self,
         samples: Vec<Sample>,
-        callers: Vec<CallerSample>,
+        configured: Vec<ConfiguredSample>,
     ) -> String {
-        self.samples.set(samples, callers);
+        self.samples.set(samples, configured);
         let registry = self
             .registry
             .lock()

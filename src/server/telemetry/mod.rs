@@ -11,7 +11,7 @@ mod samples;
 mod table;
 
 pub(crate) use log_rate_limit::{RateBucket, RateLimit};
-pub(crate) use samples::CallerSample;
+pub(crate) use samples::ConfiguredSample;
 pub(crate) use table::sampled;
 
 pub use handles::{Counter, Gauge, Histogram, Metric, MetricKind};

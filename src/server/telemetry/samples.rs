@@ -26,12 +26,12 @@ pub struct Sample {
     pub value: SampleValue,
 }
 
-/// The value of a metric for one caller of the access file.
+/// The value of a metric for a label that the operator has configured, such as a caller of the access file.
 #[derive(Clone, Debug)]
-pub(crate) struct CallerSample {
+pub(crate) struct ConfiguredSample {
     pub(crate) metric: &'static str,
-    pub(crate) caller: String,
-    pub(crate) value: u64,
+    pub(crate) label: String,
+    pub(crate) value: SampleValue,
 }
 
 /// A number. Whole numbers are encoded exactly.
@@ -62,7 +62,7 @@ pub(super) struct Samples {
     values: Arc<Mutex<Values>>,
 }
 
-type Values = (Vec<Sample>, Vec<CallerSample>);
+type Values = (Vec<Sample>, Vec<ConfiguredSample>);
 
 impl Samples {
     /// Adds the samples to the output, with the descriptions and in the order of `table`.
@@ -75,8 +75,8 @@ impl Samples {
         samples
     }
 
-    pub(super) fn set(&self, samples: Vec<Sample>, callers: Vec<CallerSample>) {
-        *self.lock() = (samples, callers);
+    pub(super) fn set(&self, samples: Vec<Sample>, configured: Vec<ConfiguredSample>) {
+        *self.lock() = (samples, configured);
     }
 
     fn lock(&self) -> MutexGuard<'_, Values> {
@@ -86,10 +86,10 @@ impl Samples {
 
 impl Collector for Samples {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let (samples, callers) = &*self.lock();
+        let (samples, configured) = &*self.lock();
         let samples = samples.iter().map(|one| (one.metric, one.label, one.value));
-        let callers = callers.iter();
-        let all = samples.chain(callers.map(|one| (one.metric, &*one.caller, one.value.into())));
+        let configured = configured.iter();
+        let all = samples.chain(configured.map(|one| (one.metric, &*one.label, one.value)));
         for row in self.table {
             let mut values = all
                 .clone()

@@ -200,6 +200,12 @@ metrics! {
             "Waiters in all queues, in the state of this node.";
         WAITING_CALLS: Gauge = "fencepost_waiting_calls",
             "Calls on this node that wait in a queue. The node reports them to the leader as still open.";
+        OLDEST_GRANT_AGE: Gauge = "fencepost_oldest_grant_age_seconds" by ["prefix"],
+            "How long the oldest live grant has been held, or 0 if there is none. Each prefix of the setting \
+             age_prefixes has a series, and the empty prefix has all other resources.";
+        OLDEST_WAIT_AGE: Gauge = "fencepost_oldest_wait_age_seconds" by ["prefix"],
+            "How long the oldest waiter has been in its queue, or 0 if there is none. Each prefix of the setting \
+             age_prefixes has a series, and the empty prefix has all other resources.";
         CALLER_GRANTS: Gauge = "fencepost_caller_grants" by ["caller"],
             "Live grants of each caller in the access file, in the state of this node.";
         CALLER_WAITERS: Gauge = "fencepost_caller_waiters" by ["caller"],

@@ -9,7 +9,7 @@ use fencepost_proto::{failure::Failure, v1};
 use crate::{
     access::{AccessRules, CallerLimits},
     api::base::CallError,
-    telemetry::{CallerSample, sampled},
+    telemetry::{ConfiguredSample, sampled},
 };
 
 use super::{Backend, Method};
@@ -91,7 +91,7 @@ fn usage(name: &str, counts: CallerCounts, limits: CallerLimits) -> v1::CallerUs
 
 impl Backend {
     /// Returns the metrics of the callers that are in this node's access file at this moment.
-    pub(in crate::api) fn caller_samples(&self) -> Vec<CallerSample> {
+    pub(in crate::api) fn caller_samples(&self) -> Vec<ConfiguredSample> {
         let Some(access) = self.admission.access_control() else {
             return Vec::new();
         };
@@ -114,10 +114,10 @@ impl Backend {
                     access.certificate_end(name),
                 ),
             ] {
-                samples.extend(value.map(|value| CallerSample {
+                samples.extend(value.map(|value| ConfiguredSample {
                     metric,
-                    caller: name.to_owned(),
-                    value,
+                    label: name.to_owned(),
+                    value: value.into(),
                 }));
             }
         }

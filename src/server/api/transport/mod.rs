@@ -37,7 +37,7 @@ use crate::{
     port::{ConnectionInfo, ConnectionLimit},
     raft::RaftNode,
     store::SharedStore,
-    telemetry::{CallerSample, Metrics},
+    telemetry::{ConfiguredSample, Metrics},
     waits::Waits,
 };
 
@@ -163,7 +163,7 @@ impl Api {
         }
     }
 
-    pub(crate) fn caller_samples(&self) -> Vec<CallerSample> {
+    pub(crate) fn caller_samples(&self) -> Vec<ConfiguredSample> {
         self.backend.caller_samples()
     }
 }
