@@ -48,6 +48,21 @@ fn every_promise_has_tests() {
     assert_none(&problems(&tree));
 }
 
+/// A row links its test, and names it in a comment.
+#[test]
+fn every_case_of_a_frozen_process_has_a_test() {
+    let tree = Tree::read();
+    let mut rows = markdown::table(tree.text("docs/failure-modes.md"), "where it froze");
+    rows.retain(|row| !row[0].starts_with("**"));
+    assert!(rows.len() >= 30, "{rows:?}");
+    for row in rows {
+        let (_, test) = row[2].split_once("([test](../").expect(&row[0]);
+        let (path, name) = test.split_once("))<!-- ").expect(&row[0]);
+        let name = name.trim_end_matches(" -->");
+        assert!(tree.text(path).contains(name), "{path} has no test {name}");
+    }
+}
+
 #[test]
 fn a_promise_without_a_test_is_detected() {
     let readme = "[a](docs/guarantees.md#order) [b](docs/guarantees.md#unique)";

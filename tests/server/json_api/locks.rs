@@ -113,6 +113,26 @@ async fn a_lock_from_the_queue_has_its_whole_ttl() {
     assert!(live["remaining_ms"].as_u64().unwrap() > TTL / 2, "{live}");
 }
 
+/// These callers keep their connections open, and never read a response.
+#[tokio::test(flavor = "multi_thread")]
+async fn each_frozen_waiter_keeps_the_lock_for_its_ttl() {
+    let nodes = Nodes::start(1).await;
+    let first = hold(&nodes, 0).await;
+    let mut waiters = Vec::new();
+    for (queue, ttl_ms) in [(1, 2_500), (2, 2_500), (3, TTL)] {
+        let mut waiter = connect(&nodes, 0).await;
+        let wait = json!({"resource": "r", "ttl_ms": ttl_ms, "wait_ms": 60_000});
+        waiter.send(request("acquire", wait)).await.unwrap();
+        wait_for_queue(&nodes, 0, queue).await;
+        waiters.push(waiter);
+    }
+    let released = Instant::now();
+    expect(&nodes, 0, "release", &first, 200).await;
+    let lease = receive(&mut waiters[2]).await.body;
+    assert!(lease["token"].is_string(), "{lease}");
+    assert!(released.elapsed() >= Duration::from_secs(5));
+}
+
 /// Lets a request with a TTL of 2 s wait for this time. Returns its `valid_ms`, and a time that the call did not exceed.
 /// On a busy machine, the lease can end before its claim.
 async fn wait_with_a_short_ttl(nodes: &Nodes, n: usize, wait: Duration) -> Option<(u64, Duration)> {
