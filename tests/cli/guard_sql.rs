@@ -329,10 +329,11 @@ async fn an_idle_timeout_joins_each_script_for_marks() {
             sql(format!("{what} {flag}")).await,
             apply + "\n" + &script.apply()
         );
-        assert_eq!(
-            sql(format!("{what} {flag} --undo")).await,
-            script.undo() + "\n" + &undo
-        );
+        let expected = match what {
+            "" => script.undo() + "\n" + &undo,
+            _ => undo,
+        };
+        assert_eq!(sql(format!("{what} {flag} --undo")).await, expected);
     }
     let script = script.create_table();
     assert_eq!(sql(format!("--no-triggers {flag}")).await, script.apply());

@@ -71,7 +71,7 @@ fn check(dialect: Dialect, timeout: Duration) -> Result<(), &'static str> {
     Err(match dialect {
         Dialect::Postgres if TIMEOUTS.contains(&timeout) => return Ok(()),
         Dialect::Postgres => {
-            "--idle-timeout must be between 100ms and 24h; to remove the timeout, add --undo to the options that set it"
+            "--idle-timeout must be between 100ms and 24h; to remove the timeout, give any such time with --no-triggers and --undo"
         }
         Dialect::MariaDb => {
             "--idle-timeout needs PostgreSQL; in MariaDB, set idle_transaction_timeout on each connection"

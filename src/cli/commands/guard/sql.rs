@@ -114,8 +114,8 @@ pub(crate) struct Args {
     #[arg(long, requires = "guard_table", conflicts_with_all = ["table", "issuer_table", "drop_marks"])]
     no_triggers: bool,
     /// With --guard-table, let PostgreSQL end a fenced transaction that is idle for this long, such as 30s, so that
-    /// a frozen holder cannot block the others. A script without this option keeps the timeout; with it, --undo
-    /// removes the timeout
+    /// a frozen holder cannot block the others. A script without this option keeps the timeout; to remove it, add
+    /// --no-triggers and --undo
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     idle_timeout: Option<Duration>,
     /// Create a table with this name from which the database issues tokens, for use without a cluster
@@ -229,6 +229,9 @@ fn parts(args: &Args) -> Result<Vec<String>, EnforcementError> {
         scripts(args)?.iter().map(Script::to_string).collect()
     };
     match timeout {
+        // Other tables share the marks, and must not lose the timeout with the fence of one.
+        Some(_)
+            if args.undo && (args.fence.require_fence.is_some() || args.fence.fence_function) => {}
         Some(timeout) if args.undo => parts.insert(0, timeout.undo()),
         Some(timeout) => parts.push(timeout.apply()),
         None => {}

@@ -83,8 +83,9 @@ fn explain(error: &ReplaceError, file: &Path, sequencer: &Sequencer) -> Failure 
             .hint("The command must print the new content, and not write the file itself."),
         ReplaceError::Unfit(_) => failure(USAGE),
         ReplaceError::File(FileError::Busy { path }) => failure(UNAVAILABLE).hint(format_args!(
-"`fuser {}` shows the process. Continue it or end it, but do not delete this file.",
-quote(&path.to_string_lossy()))),
+            "`fuser {}` shows the process. Continue it or end it, but do not delete this file.",
+            quote(&path.to_string_lossy())
+        )),
         ReplaceError::File(FileError::Damaged { .. }) => failure(UNEXPECTED)
             .hint("End all writers of the file, also paused ones. Then delete the mark."),
         ReplaceError::File(FileError::Io { source, .. })
