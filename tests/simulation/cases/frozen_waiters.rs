@@ -156,6 +156,7 @@ fn a_recalled_waiter_that_is_paused_for_three_seconds_keeps_its_position() {
         let entered = paused.await.unwrap();
         assert!(entered < released + ms(6_300));
         assert!(entered < behind.await.unwrap());
+        assert!(queue.clients[1].resends() > 0, "it was not recalled");
     });
 }
 

@@ -19,7 +19,7 @@ const STUBBORN: &str =
     r#"env JOB=$PWD/job sh -c 'trap "" TERM; echo running; while :; do kill -STOP $$; done'"#;
 
 /// The lease outlasts the test, so only a release lets the next holder in.
-const LIMITED: &str = "--ttl 10m --at-most 3s --grace 1400ms";
+const LIMITED: &str = "--ttl 10m --at-most 6s --grace 2s";
 
 struct Machine {
     cluster: Cluster,
@@ -55,7 +55,7 @@ impl Machine {
 
 fn expect_maximum(hold: Running) -> String {
     let printed = expect_code(hold, 124);
-    assert!(printed.contains("its maximum of 3s"), "{printed}");
+    assert!(printed.contains("its maximum of 6s"), "{printed}");
     printed
 }
 
@@ -66,7 +66,7 @@ async fn each_kind_of_hold_ends_at_its_maximum() {
     expect_code(machine.run(detach), 0);
     let started = Instant::now();
     let holds = [
-        ("a --at-least 3s", "", "a"),
+        ("a --at-least 6s", "", "a"),
         ("b c", "", "b c"),
         ("d --slots 1", "", "d --slots 1"),
         ("--resume - <ticket", "", "e"),
@@ -80,7 +80,7 @@ async fn each_kind_of_hold_ends_at_its_maximum() {
     });
     for (hold, next) in holds {
         machine.expect_next_holder(next);
-        assert!(started.elapsed() >= Duration::from_secs(3));
+        assert!(started.elapsed() >= Duration::from_secs(6));
         expect_maximum(hold);
     }
     machine.wait_until_jobs_end();
@@ -89,7 +89,7 @@ async fn each_kind_of_hold_ends_at_its_maximum() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopped_command_can_clean_up_and_the_wait_does_not_count() {
     let machine = Machine::start().await;
-    expect_code(machine.run("fencepost acquire a --ttl 4s"), 0);
+    expect_code(machine.run("fencepost acquire a --ttl 7s"), 0);
     let job = r#"sh -c 'trap "echo tidied; exit 0" TERM; kill -STOP $$'"#;
     let printed = expect_maximum(machine.hold(&format!("a {LIMITED} --wait 1m -- {job}")));
     assert!(printed.contains("tidied"), "{printed}");
