@@ -50,8 +50,9 @@ impl<DB: SqlDatabase> Calls<DB> {
     ///
     /// To keep this promise, the transaction suspends the database's timeouts for idle and long transactions,
     /// including your own. So a process that freezes during the call blocks newer holders until it continues or
-    /// ends. In PostgreSQL, set `lock_timeout`, so that they fail with an error. If something else closes the
-    /// connection, such as a proxy or a failover, the mark is unlocked, and only the key protects the call.
+    /// ends. In PostgreSQL, this lasts until the commit; set `lock_timeout`, so that they fail with an error.
+    /// If something else closes the connection, such as a proxy or a failover, the mark is unlocked, and only
+    /// the key protects the call.
     ///
     /// `service` makes the call with the given key, and returns its answer. This needs tokio's timer.
     ///

@@ -59,7 +59,7 @@ public final class HoldOptions {
 
   /**
    * Limits work that hangs: this long after the grant, the lease is lost, and 100 ms later it is
-   * released. It lowers the default TTL. With a TTL of yours, the client renews the lease only
+   * released. It lowers the default TTL. If you choose a TTL, the client renews the lease only
    * while it would expire before then. For several resources, the time counts from the last grant.
    * It must not be shorter than the minimum.
    */
