@@ -20,7 +20,7 @@ use crate::raft::OpenCall;
 
 use super::{
     clients::{ClientCounts, WaitingClient},
-    recalls::{QueuedCall, Recalls},
+    recalls::{Recallable, Recalls},
 };
 
 /// How the wait of a call ends.
@@ -120,7 +120,7 @@ pub struct WaitHandle {
     number: u64,
     outcome: oneshot::Receiver<WaitOutcome>,
     received: Option<WaitOutcome>,
-    recallable: Option<(ResourceName, Holder)>,
+    recallable: Option<Recallable>,
 }
 
 impl WaitHandle {
@@ -134,9 +134,9 @@ impl WaitHandle {
         *self.received.insert(outcome)
     }
 
-    /// Lets the node [recall](super::recalls) this call once it is in the queue. Its caller must be one that retries.
-    pub(crate) fn allow_recall(&mut self, resource: ResourceName, holder: Holder) {
-        self.recallable = Some((resource, holder));
+    /// Lets the node [recall](super::recalls) this call once it is in the queue.
+    pub(crate) fn allow_recall(&mut self, call: Recallable) {
+        self.recallable = Some(call);
     }
 
     /// Like [`Self::outcome`], once the leader has queued the request. Returns `None` if the call is recalled.
@@ -144,13 +144,9 @@ impl WaitHandle {
         if self.received.is_some() {
             return self.received;
         }
-        if let Some((resource, holder)) = self.recallable.clone() {
-            let call = QueuedCall {
-                request: self.request,
-                holder,
-                since: now,
-            };
-            self.calls.lock().recalls.add(resource, self.number, call);
+        if let Some(call) = &self.recallable {
+            let mut table = self.calls.lock();
+            table.recalls.add(call, self.request, self.number, now);
         }
         (&mut self.outcome).await.ok()
     }
@@ -317,8 +313,8 @@ impl WaitingCalls {
         if let Some(client) = &handle.client {
             table.clients.remove(client);
         }
-        if let Some((resource, _)) = &handle.recallable {
-            table.recalls.remove(resource, handle.number);
+        if let Some(call) = &handle.recallable {
+            table.recalls.remove(&call.resource, handle.number);
         }
         let Some(call) = table.take(handle.request, handle.number) else {
             return;

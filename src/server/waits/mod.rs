@@ -45,6 +45,7 @@ use counters::QueueCounters;
 
 pub(crate) use inherited::InheritedWaiters;
 pub(crate) use liveness::WaiterLiveness;
+pub(crate) use recalls::Recallable;
 
 pub use calls::{WaitError, WaitHandle, WaitOutcome, WaitingCalls};
 pub use clients::WaitingClient;

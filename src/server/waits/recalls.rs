@@ -25,6 +25,10 @@ const REPORTED_FOR: Duration = Duration::from_millis(1_500);
 /// A younger call shows that its process runs. Without this limit, very short leases could keep all callers retrying.
 const AGE_MIN: Duration = Duration::from_secs(1);
 
+/// The same for a call that repeats its request. A frozen process abandons two more grants within 4 s of the first recall, and
+/// a live one with hundreds of waiters could not repeat them all each time.
+const REPEATED_AGE_MIN: Duration = Duration::from_secs(5);
+
 /// Expiries that are further apart are taken for separate faults.
 const RELATED_WITHIN: Duration = Duration::from_secs(10);
 
@@ -43,18 +47,43 @@ struct ResourceCalls {
     last_expiry: Option<(Holder, Instant)>,
 }
 
+/// A waiting call whose caller retries.
+#[derive(Debug)]
+pub(crate) struct Recallable {
+    pub(crate) resource: ResourceName,
+    pub(crate) holder: Holder,
+    /// An earlier call has queued its request.
+    pub(crate) is_repeated: bool,
+}
+
 /// A call whose request is in the queue.
 #[derive(Debug)]
-pub(super) struct QueuedCall {
-    pub(super) request: RequestKey,
-    pub(super) holder: Holder,
-    pub(super) since: Instant,
+struct QueuedCall {
+    request: RequestKey,
+    holder: Holder,
+    exempt_until: Instant,
 }
 
 impl Recalls {
-    pub(super) fn add(&mut self, resource: ResourceName, number: u64, call: QueuedCall) {
-        let calls = self.by_resource.entry(resource).or_default();
-        calls.by_number.insert(number, call);
+    pub(super) fn add(
+        &mut self,
+        call: &Recallable,
+        request: RequestKey,
+        number: u64,
+        now: Instant,
+    ) {
+        let age_min = if call.is_repeated {
+            REPEATED_AGE_MIN
+        } else {
+            AGE_MIN
+        };
+        let queued = QueuedCall {
+            request,
+            holder: call.holder.clone(),
+            exempt_until: now + age_min,
+        };
+        let calls = self.by_resource.entry(call.resource.clone()).or_default();
+        calls.by_number.insert(number, queued);
     }
 
     pub(super) fn remove(&mut self, resource: &ResourceName, number: u64) {
@@ -84,7 +113,7 @@ impl Recalls {
         calls.last_expiry = (!suspects_all).then(|| (holder.clone(), now));
         let calls = calls.by_number.iter();
         calls
-            .filter(|(_, call)| now >= call.since + AGE_MIN)
+            .filter(|(_, call)| now >= call.exempt_until)
             .filter(|(_, call)| suspects_all || stem(&call.holder) == suspect)
             .map(|(number, call)| (call.request, *number))
             .collect()

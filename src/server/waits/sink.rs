@@ -46,7 +46,7 @@ impl AppliedSink for Waits {
             if calls > 0 {
                 tracing::info!(
                     %resource, %holder, calls,
-                    "a grant expired without a renewal: waiters that may be frozen must repeat their requests"
+                    "recalled waiters that may be frozen, because a grant expired without a renewal"
                 );
             }
         }

@@ -161,6 +161,16 @@ fn a_recalled_waiter_that_is_paused_for_three_seconds_keeps_its_position() {
 }
 
 #[test]
+fn a_live_waiter_with_the_same_name_repeats_its_request_only_once() {
+    check(two_processes, |script| async move {
+        let mut queue = Queue::new(script).await;
+        let names = vec!["live".to_owned(); 5];
+        queue.delay_behind(names, vec![Paused(FROZEN)]).await;
+        assert_eq!(queue.clients[1].resends(), 1);
+    });
+}
+
+#[test]
 fn a_caller_that_may_not_retry_is_never_recalled() {
     check(two_processes, |script| async move {
         let mut queue = Queue::new(script).await;

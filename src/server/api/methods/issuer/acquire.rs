@@ -23,7 +23,7 @@ use crate::{
     },
     clock,
     raft::{OpenCall, OpenCallsHandler},
-    waits::{WaitError, WaitHandle, WaitOutcome, WaitingClient},
+    waits::{Recallable, WaitError, WaitHandle, WaitOutcome, WaitingClient},
 };
 
 use super::outcome::too_old;
@@ -102,7 +102,11 @@ impl Method for Acquire {
         })?;
         // Only a caller that retries has a use for `asked_at`. Others, such as scripts with JSON, may give up after a recall.
         if validated.asked_at.is_some() {
-            waiting.allow_recall(validated.resource.clone(), validated.holder.clone());
+            waiting.allow_recall(Recallable {
+                resource: validated.resource.clone(),
+                holder: validated.holder.clone(),
+                is_repeated: is_queued,
+            });
         }
         Ok(Some(waiting))
     }
@@ -187,7 +191,7 @@ impl Method for Acquire {
         match tokio::time::timeout_at(deadline.into(), waiting.wait_in_queue(clock::now())).await {
             Ok(Some(outcome)) => backend.wait_response(outcome, queued_at),
             Ok(None) => Err(backend.node.retry_elsewhere(
-                "a grant of this lock was abandoned, so this waiter must show that it is not frozen",
+                "this node is healthy, but a grant of this lock was abandoned, so this waiter must show that it is not frozen",
             )),
             Err(_) => Err(Failure::deadline(
                 "the call's deadline passed while it waited in the queue: to keep its position, send \
