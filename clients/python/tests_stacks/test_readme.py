@@ -96,6 +96,17 @@ def test_django_adds_changes_and_removes_the_idle_timeout(db: Database, tmp_path
     assert db.marks() == [9, 5]
 
 
+@only("sqlite")
+@pytest.mark.usefixtures("django_databases")
+def test_django_skips_the_idle_timeout_on_sqlite(db: Database, tmp_path: Path) -> None:
+    (tmp_path / "marks.sql").write_text(marks_sql("postgresql"))
+    migration = run("class Migration", __file__=tmp_path / "0002.py")["Migration"]
+    with django_connection.schema_editor() as editor:
+        migration("0002", "bank").apply(ProjectState(), editor)
+    assert fenced_query("SELECT 1") == 1
+    assert db.marks() == [5]
+
+
 @only("mysql")
 @pytest.mark.usefixtures("django_databases")
 def test_init_command_sets_the_idle_timeout(db: Database) -> None:
