@@ -70,7 +70,10 @@ async fn a_wrong_maximum_is_refused_before_any_call() {
         ("--at-most -1s", "between 100ms and 365days"),
         ("--at-most 5", "with a unit"),
         ("--at-most 1m --at-least 2m", "--at-least, which is 2m"),
-        ("--at-most 4s --grace 2s", "half of --at-most, which is 2s"),
+        (
+            "--at-most 4s --grace 2s",
+            "half of --at-most, so less than 2s",
+        ),
     ] {
         let options: Vec<_> = options.split(' ').collect();
         let printed = expect_code(hold(&node, &options, "true", files.path()), 125);

@@ -354,7 +354,7 @@ fn grace(args: &Args) -> Result<Duration, Failure> {
         Some(grace) if grace < limit / 2 => Ok(grace),
         Some(_) => {
             let half = duration::human(limit / 2);
-            let message = format!("--grace must be less than half of {name}, which is {half}");
+            let message = format!("--grace must be less than half of {name}, so less than {half}");
             Err(Failure::new(HOLD_FAILED, message))
         }
     }
