@@ -139,6 +139,7 @@ async fn inspect_and_list_show_grants_of_an_old_node() {
     );
 
     grant["queue"] = json!(null);
+    grant["age_ms"] = json!(null);
     let listed = run_json(&node, &["list"]).await;
     assert_eq!(listed["grants"].as_array().unwrap().len(), 2);
     assert_eq!(
@@ -201,6 +202,8 @@ async fn tables_fit_80_columns() {
         assert!(printed.lines().count() > 1, "{printed}");
         // Reasons why a node does not answer may be longer.
         let table = printed.lines().filter(|line| !line.starts_with("Node "));
+        // `list` prints the whole holder, which `release` needs, so its random end may wrap.
+        let table = table.map(|line| line.trim_end_matches(":0123456789"));
         let wide: Vec<_> = table.filter(|line| line.chars().count() > 80).collect();
         assert!(wide.is_empty(), "{wide:?}");
     }

@@ -98,7 +98,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         (OutputFormat::Human, 0) => writeln!(stdout, "{}", nothing_found(&args))?,
         (OutputFormat::Human, _) if pages.is_old_cluster => writeln!(
             stdout,
-            "\nThe node or its leader is too old to list the lengths of queues and the ages of grants."
+            "\nThe node or its leader is too old to list ages and the lengths of queues."
         )?,
         (OutputFormat::Human, _) => {}
     }
