@@ -128,7 +128,7 @@ prepare_debian() {
 # A rolling upgrade from each of old_commits, and back. FENCEPOST_OLD_BINARY names another build instead.
 step_upgrade() {
     if [[ -n "${FENCEPOST_OLD_BINARY:-}" ]]; then
-        long_test system-cluster "$rolling_upgrade_test"
+        upgrade_from "$FENCEPOST_OLD_BINARY" "$rolling_upgrade_test"
         return
     fi
     local commit old tests="$upgrade_tests"
@@ -136,11 +136,18 @@ step_upgrade() {
         echo "   from ${commit:0:7}"
         old="$tools/fencepost-$commit"
         [[ -x "$old" ]] || build_old_commit "$commit" "$old"
-        FENCEPOST_OLD_BINARY="$old" long_test system-cluster "$tests"
+        upgrade_from "$old" "$tests"
         # The other tests are about calls that only the oldest release lacks.
         tests="$rolling_upgrade_test"
     done
     rm -rf "$old_target"
+}
+
+# upgrade_from BINARY TESTS: one test is only for releases that cannot resume a ticket.
+upgrade_from() {
+    local skipped=()
+    if "$1" resume --help &>/dev/null; then skipped=(--skip lets_an_earlier_ticket_resume); fi
+    FENCEPOST_OLD_BINARY="$1" long_test system-cluster "$2" "${skipped[@]}"
 }
 
 build_old_commit() {
