@@ -13,7 +13,7 @@ use super::method::{
     TransferLeader, TransferLeaderTo, UpdateNode, WhoAmI,
 };
 use super::outcome::RevokeOutcome;
-use super::status::{CallerIdentity, Leader, Member, NodeSecurity, NodeStatus};
+use super::status::{CallerIdentity, Leader, Member, NodeSecurity, NodeSettings, NodeStatus};
 
 /// How far [`Client::replace_node`] has got.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +57,22 @@ impl Client {
             Ok(NodeSecurity {
                 tls_expires_at: status.tls_expires_at,
                 access_file_hash: status.access_file_hash,
+            })
+        };
+        self.call_node::<ShowStatus, _>(address, v1::StatusRequest {}, decode)
+            .await
+    }
+
+    /// Returns the settings that affect the role of the node at `address`. Like [`Self::status_of`], it makes one attempt.
+    ///
+    /// # Errors
+    ///
+    /// A failed call had no effect.
+    pub async fn settings_of(&self, address: &Address) -> Result<NodeSettings, Error> {
+        let decode = |status: v1::StatusResponse| {
+            Ok(NodeSettings {
+                avoids_leading: status.avoids_leading,
+                is_promoted_automatically: status.is_promoted_automatically,
             })
         };
         self.call_node::<ShowStatus, _>(address, v1::StatusRequest {}, decode)

@@ -140,7 +140,7 @@ pub use read::Page;
 pub use register::{AdmitOutcome, AheadToken, GuardRegister, GuardRegisterError, ReportOutcome};
 pub use request::{AcquireRequest, RequestKey, RequestKeyError};
 pub use settings::Options;
-pub use status::{CallerIdentity, Leader, Member, NodeSecurity, NodeStatus, Role};
+pub use status::{CallerIdentity, Leader, Member, NodeSecurity, NodeSettings, NodeStatus, Role};
 pub use ticket::{Ticket, TicketError};
 pub use watch::{Change, EventBatch, Watch, WatchEvent, WatchOptions};
 

@@ -95,6 +95,16 @@ pub struct NodeSecurity {
     pub access_file_hash: Option<u64>,
 }
 
+/// The settings that affect the role of one node. A node before 0.1.6 reports `None`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeSettings {
+    /// Whether it leads only while no other node can.
+    pub avoids_leading: Option<bool>,
+    /// Whether the leader gives it a vote without an operator, once it has caught up.
+    pub is_promoted_automatically: Option<bool>,
+}
+
 /// The status of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NodeStatus {

@@ -180,8 +180,12 @@ type StatusResponse struct {
 	TlsExpiresAt *uint64 `protobuf:"varint,31,opt,name=tls_expires_at,json=tlsExpiresAt,proto3,oneof" json:"tls_expires_at,omitempty"`
 	// Identifies the contents of the access file in use. Absent without one, and before 0.1.5.
 	AccessFileHash *uint64 `protobuf:"varint,32,opt,name=access_file_hash,json=accessFileHash,proto3,oneof" json:"access_file_hash,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether this node has the setting avoid_leading. Absent before 0.1.6.
+	AvoidsLeading *bool `protobuf:"varint,33,opt,name=avoids_leading,json=avoidsLeading,proto3,oneof" json:"avoids_leading,omitempty"`
+	// Whether the leader gives this node a vote without a call of Promote, once it has caught up. Absent before 0.1.6.
+	IsPromotedAutomatically *bool `protobuf:"varint,34,opt,name=is_promoted_automatically,json=isPromotedAutomatically,proto3,oneof" json:"is_promoted_automatically,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -436,6 +440,20 @@ func (x *StatusResponse) GetAccessFileHash() uint64 {
 		return *x.AccessFileHash
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetAvoidsLeading() bool {
+	if x != nil && x.AvoidsLeading != nil {
+		return *x.AvoidsLeading
+	}
+	return false
+}
+
+func (x *StatusResponse) GetIsPromotedAutomatically() bool {
+	if x != nil && x.IsPromotedAutomatically != nil {
+		return *x.IsPromotedAutomatically
+	}
+	return false
 }
 
 type Member struct {
@@ -1605,7 +1623,8 @@ var File_fencepost_v1_cluster_proto protoreflect.FileDescriptor
 const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1afencepost/v1/cluster.proto\x12\ffencepost.v1\x1a\x19fencepost/v1/issuer.proto\"\x0f\n" +
-	"\rStatusRequest\"\xa2\t\n" +
+	"\rStatusRequest\"\xc0\n" +
+	"\n" +
 	"\x0eStatusResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12&\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x12.fencepost.v1.RoleR\x04role\x12\x12\n" +
@@ -1643,9 +1662,13 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\fleases_bytes\x18\x1d \x01(\x04R\vleasesBytes\x12(\n" +
 	"\x10leases_bytes_max\x18\x1e \x01(\x04R\x0eleasesBytesMax\x12)\n" +
 	"\x0etls_expires_at\x18\x1f \x01(\x04H\x00R\ftlsExpiresAt\x88\x01\x01\x12-\n" +
-	"\x10access_file_hash\x18  \x01(\x04H\x01R\x0eaccessFileHash\x88\x01\x01B\x11\n" +
+	"\x10access_file_hash\x18  \x01(\x04H\x01R\x0eaccessFileHash\x88\x01\x01\x12*\n" +
+	"\x0eavoids_leading\x18! \x01(\bH\x02R\ravoidsLeading\x88\x01\x01\x12?\n" +
+	"\x19is_promoted_automatically\x18\" \x01(\bH\x03R\x17isPromotedAutomatically\x88\x01\x01B\x11\n" +
 	"\x0f_tls_expires_atB\x13\n" +
-	"\x11_access_file_hash\"\x9f\x02\n" +
+	"\x11_access_file_hashB\x11\n" +
+	"\x0f_avoids_leadingB\x1c\n" +
+	"\x1a_is_promoted_automatically\"\x9f\x02\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +

@@ -2020,6 +2020,12 @@ pub struct StatusResponse {
     /// Identifies the contents of the access file in use. Absent without one, and before 0.1.5.
     #[prost(uint64, optional, tag = "32")]
     pub access_file_hash: ::core::option::Option<u64>,
+    /// Whether this node has the setting avoid_leading. Absent before 0.1.6.
+    #[prost(bool, optional, tag = "33")]
+    pub avoids_leading: ::core::option::Option<bool>,
+    /// Whether the leader gives this node a vote without a call of Promote, once it has caught up. Absent before 0.1.6.
+    #[prost(bool, optional, tag = "34")]
+    pub is_promoted_automatically: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {

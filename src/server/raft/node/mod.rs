@@ -419,7 +419,16 @@ impl RaftNode {
 
     /// Whether this node has joined as a replacement, and has no vote yet. Another node must not be stopped meanwhile.
     pub(crate) fn awaits_promotion(&self) -> bool {
-        self.groups.local.replace().is_some() && self.groups.leader.role() == Role::Learner
+        self.is_promoted_automatically() && self.groups.leader.role() == Role::Learner
+    }
+
+    /// Whether the leader gives this node its vote without an operator.
+    pub(crate) fn is_promoted_automatically(&self) -> bool {
+        self.groups.local.replace().is_some()
+    }
+
+    pub(crate) fn avoids_leading(&self) -> bool {
+        self.groups.local.avoids_leading()
     }
 
     /// How many proposals of new work this node accepts as the leader.

@@ -100,6 +100,8 @@ impl Backend {
             in_touch,
             tls_expires_at: self.tls.get().map(NodeTls::expires_at),
             access_file_hash: self.admission.rules().map(|rules| rules.file_hash()),
+            avoids_leading: Some(self.node.raft().avoids_leading()),
+            is_promoted_automatically: Some(self.node.raft().is_promoted_automatically()),
         }
     }
 }
