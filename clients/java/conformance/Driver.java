@@ -186,6 +186,14 @@ public final class Driver {
           case "detach", "move_at_most" -> changeHold();
           case "release_ticket" ->
               finish("ticket_released", "ok", client.releaseTicket(text("ticket")));
+          case "renew_ticket" -> {
+            client.renewTicket(text("ticket"));
+            finish("ticket_renewed");
+          }
+          case "ticket_of" -> {
+            Optional<String> ticket = client.ticketOf(text("resource"), text("owner"));
+            finish("ticket_found", "ticket", ticket.orElse(null));
+          }
           case "hold_slot" ->
               keep(client.holdSlot(text("resource"), fields.get("slots").getAsInt(), options()));
           case "hold_all" -> holdAll();
@@ -211,17 +219,33 @@ public final class Driver {
           default -> throw new InvalidArgumentException("op", "is unknown");
         }
       } catch (NotAcquiredException e) {
-        finish("not_acquired", "message", e.getMessage());
+        finish("not_acquired", "message", e.getMessage(), "temporary", e.isTemporary());
       } catch (TicketRefusedException e) {
-        finish("refused", "reason", e.reason().toString(), "message", e.getMessage());
+        finish(
+            "refused",
+            "reason",
+            e.reason().toString(),
+            "message",
+            e.getMessage(),
+            "temporary",
+            e.isTemporary());
       } catch (InterruptedException e) {
         finish("cancelled");
       } catch (LeaseLostException e) {
         finish("released", "lost", true);
       } catch (InvalidArgumentException e) {
-        finish("error", "kind", "invalid", "field", e.field(), "message", e.getMessage());
+        finish(
+            "error",
+            "kind",
+            "invalid",
+            "field",
+            e.field(),
+            "message",
+            e.getMessage(),
+            "temporary",
+            e.isTemporary());
       } catch (ClientClosedException e) {
-        finish("error", "kind", "closed", "message", e.getMessage());
+        finish("error", "kind", "closed", "message", e.getMessage(), "temporary", e.isTemporary());
       } catch (CallFailedException e) {
         finish(
             "error",
@@ -232,9 +256,11 @@ public final class Driver {
             "effect",
             e.canHaveHadEffect(),
             "message",
-            e.getMessage());
+            e.getMessage(),
+            "temporary",
+            e.isTemporary());
       } catch (Exception e) {
-        finish("error", "kind", "failed", "message", e.toString());
+        finish("error", "kind", "failed", "message", e.toString(), "temporary", false);
       }
     }
 
@@ -271,7 +297,7 @@ public final class Driver {
         }
         emit("moved");
       } catch (LeaseLostException e) {
-        emit("error", "kind", "lost", "message", e.getMessage());
+        emit("error", "kind", "lost", "message", e.getMessage(), "temporary", e.isTemporary());
       } catch (InterruptedException e) {
         // The hold reports the cancellation.
       }
@@ -392,6 +418,9 @@ public final class Driver {
       }
       if (fields.has("at_most_ms")) {
         options = options.withAtMost(duration("at_most_ms"));
+      }
+      if (fields.has("owner")) {
+        options = options.withOwner(text("owner"));
       }
       if (fields.has("timeout_ms")) {
         options = options.withTimeout(duration("timeout_ms"));

@@ -5,6 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import fencepost.client.FencepostClient;
 import fencepost.client.Lease;
+import fencepost.client.MemoryCluster;
+import fencepost.client.TicketRefusedException;
 import fencepost.guard.SpringGuard;
 import fencepost.guard.StaleTokenException;
 import fencepost.shedlock.FencepostLockProvider;
@@ -31,6 +33,7 @@ import org.junit.jupiter.api.io.TempDir;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.dao.QueryTimeoutException;
 import org.springframework.jdbc.core.JdbcTemplate;
 
 /**
@@ -125,14 +128,64 @@ class ReadmeTest {
   }
 
   @Test
-  void ticket() throws Exception {
-    moveLock(fencepost, context.getBean(Bank.class), new ArrayDeque<>());
+  void ticketSurvivesAnErrorOfTheWorkAndRefusesADuplicate() throws Exception {
+    Bank bank = context.getBean(Bank.class);
+    var failing =
+        new Bank() {
+          @Override
+          public void deposit(Lease lease, long amount) {
+            throw new QueryTimeoutException("the database is busy");
+          }
+        };
+    Queue<String> tasks = new ArrayDeque<>();
+    send(fencepost, tasks);
+    tasks.add(tasks.element());
+    work(fencepost, failing, tasks);
+    assertThrows(TicketRefusedException.class, () -> work(fencepost, bank, tasks));
+    work(fencepost, bank, tasks);
+    assertEquals(110, database.balance());
+    assertEquals(0, tasks.size());
+  }
+
+  @Test
+  void ticketSurvivesAnOutage() throws Exception {
+    var deposits = new ArrayList<Long>();
+    var bank =
+        new Bank() {
+          @Override
+          public void deposit(Lease lease, long amount) {
+            deposits.add(amount);
+          }
+        };
+    try (var cluster = MemoryCluster.isolated()) {
+      Queue<String> tasks = new ArrayDeque<>();
+      FencepostClient client = cluster.client();
+      send(client, tasks);
+      cluster.setAvailable(false);
+      work(client, bank, tasks);
+      cluster.setAvailable(true);
+      work(client, bank, tasks);
+      assertEquals(List.of(10L), deposits);
+    }
+  }
+
+  @Test
+  void ownerFindsItsTicket() throws Exception {
+    FencepostClient client = fencepost;
+    Queue<String> tasks = new ArrayDeque<>();
+    // README: ticket-owner
+    assertEquals(Optional.of(tasks.element()), ticket);
+    work(client, context.getBean(Bank.class), tasks);
     assertEquals(110, database.balance());
   }
 
-  private static void moveLock(FencepostClient client, Bank bank, Queue<String> tasks)
-      throws Exception {
+  private static void send(FencepostClient client, Queue<String> tasks) throws Exception {
     // README: ticket
+  }
+
+  private static void work(FencepostClient client, Bank bank, Queue<String> tasks)
+      throws Exception {
+    // README: ticket-worker
   }
 
   @Test

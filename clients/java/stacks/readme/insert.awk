@@ -18,7 +18,7 @@ $1 == "//" && $2 == "README:" {
     split("fencepost.client fencepost.guard fencepost.shedlock jakarta.persistence java.time java.util " \
         "net.javacrumbs.shedlock.core net.javacrumbs.shedlock.spring.annotation org.springframework.context.annotation " \
         "org.springframework.scheduling.annotation org.springframework.scheduling.concurrent " \
-        "org.springframework.transaction", packages)
+        "org.springframework.dao org.springframework.transaction", packages)
     for (i in packages) print "import " packages[i] ".*;"
     print "import org.springframework.transaction.annotation.Transactional;"
 }

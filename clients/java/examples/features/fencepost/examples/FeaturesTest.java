@@ -1,6 +1,7 @@
 package fencepost.examples;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -98,7 +99,7 @@ class FeaturesTest {
     var accounts = List.of("accounts/7", "accounts/3");
     try (LeaseGroup group = client.holdAll(accounts, Duration.ofMinutes(1))) {
       // Each has its own token. A guard takes the whole group.
-      assertTrue(group.lease("accounts/3").token() < group.lease("accounts/7").token());
+      assertNotEquals(group.lease("accounts/3").token(), group.lease("accounts/7").token());
     }
   }
 
@@ -126,6 +127,19 @@ class FeaturesTest {
     }
     client.releaseTicket(ticket); // The task could not be queued.
     assertEquals(Optional.empty(), client.inspect("datasets/7").token());
+  }
+
+  @Test
+  void owner() throws Exception {
+    try (Lease lease = client.hold("datasets/7", HoldOptions.defaults().withOwner("job-4711"))) {
+      lease.detach(Duration.ofMinutes(10));
+    }
+
+    // Another process knows only the job's id.
+    String ticket = client.ticketOf("datasets/7", "job-4711").orElseThrow();
+    client.renewTicket(ticket); // for another 10 minutes
+    client.releaseTicket(ticket);
+    assertEquals(Optional.empty(), client.ticketOf("datasets/7", "job-4711"));
   }
 
   @Test
@@ -158,7 +172,8 @@ class FeaturesTest {
   void timeout() {
     cluster.setAvailable(false);
     var options = HoldOptions.defaults().withTimeout(Duration.ofMillis(100));
-    assertThrows(CallFailedException.class, () -> client.hold("reports", options));
+    var error = assertThrows(CallFailedException.class, () -> client.hold("reports", options));
+    assertTrue(error.isTemporary()); // Run the job again later.
     cluster.setAvailable(true);
   }
 

@@ -43,6 +43,11 @@ final class Acquisition {
   private EndedHow endedHow = EndedHow.ENDED_HOW_UNSPECIFIED;
 
   Acquisition(Hold hold, String resource, HoldOptions options) {
+    this(hold, resource, options, Limits.longestWaitMs(options.waitMs));
+  }
+
+  /** Outlasts an outage of the given time plus the hold's timeout, even if it does not wait. */
+  Acquisition(Hold hold, String resource, HoldOptions options, long outageMs) {
     this.hold = hold;
     this.options = options;
     calls = hold.calls;
@@ -52,7 +57,7 @@ final class Acquisition {
             .setHolder(hold.holder)
             .setTtlMs(options.leaseMs());
     waitEnd = Deadline.after(options.waitMs);
-    deadline = Deadline.after(Limits.longestWaitMs(options.waitMs) + hold.timeoutMs);
+    deadline = Deadline.after(outageMs + hold.timeoutMs);
   }
 
   Lease run() throws NotAcquiredException, InterruptedException {
@@ -218,8 +223,8 @@ final class Acquisition {
   }
 
   private CallFailedException ended(String reason) {
-    return new CallFailedException(
-        Status.FAILED_PRECONDITION, "cannot hold " + request.getResource() + ": " + reason);
+    return CallFailedException.ofEndedRequest(
+        "cannot hold " + request.getResource() + ": " + reason);
   }
 
   private CallFailedException tooSlow() {

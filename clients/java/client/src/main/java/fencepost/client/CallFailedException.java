@@ -17,6 +17,7 @@ public final class CallFailedException extends FencepostException {
   private final boolean retryable;
   private final boolean fromNode;
   private final long retryAfterMs;
+  private boolean requestEnded;
 
   /** The exceptions of gRPC cannot be serialized. The message repeats what this one says. */
   private final transient Throwable grpcError;
@@ -57,6 +58,13 @@ public final class CallFailedException extends FencepostException {
     grpcError = original.grpcError;
   }
 
+  /** A request or its grant has ended before the caller got a lease. A new hold can succeed. */
+  static CallFailedException ofEndedRequest(String message) {
+    var failure = new CallFailedException(Status.FAILED_PRECONDITION, message);
+    failure.requestEnded = true;
+    return failure;
+  }
+
   /** Converts the error of an attempt at a node. */
   static CallFailedException of(Node node, Throwable error) {
     Status status = Status.fromThrowable(error);
@@ -72,6 +80,15 @@ public final class CallFailedException extends FencepostException {
    */
   public Status.Code code() {
     return code;
+  }
+
+  @Override
+  public boolean isTemporary() {
+    return switch (code) {
+      case RESOURCE_EXHAUSTED -> true;
+      case UNAUTHENTICATED, PERMISSION_DENIED -> false;
+      default -> retryable || requestEnded;
+    };
   }
 
   /** Returns the error of gRPC, if there is one. Serialization leaves it out. */

@@ -10,16 +10,19 @@ import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.InspectResponse;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import fencepost.v1.IssuerOuterClass.WatchRequest;
+import fencepost.v1.IssuerOuterClass.WatchResponse;
 import io.grpc.Context;
 import io.grpc.Status;
 import java.time.InstantSource;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
 import java.util.function.UnaryOperator;
 
 /** Makes calls to the cluster, with retries and failover. Each call blocks its thread. */
@@ -110,12 +113,14 @@ final class Calls {
           if (call.pauseMs < 0) {
             throw failure;
           }
+          // The pause does not count, or a single recall by a healthy node could cause a warning.
+          boolean keepsFailing = call.warning.hasPassed();
           pause(Math.min(call.pauseMs, call.deadline.remainingMs()));
           if (call.deadline.hasPassed()) {
             throw failure;
           }
           boolean isReported = call.candidate != null && failure.isOutage();
-          if (!isReported && call.warning.hasPassed() && failureWarnings.allows()) {
+          if (!isReported && keepsFailing && failureWarnings.allows()) {
             warnings.add("a call keeps failing; retrying: " + failure.getMessage());
           }
         }
@@ -299,6 +304,22 @@ final class Calls {
   InspectResponse inspect(String resource, Deadline deadline) throws InterruptedException {
     var request = InspectRequest.newBuilder().setResource(resource);
     return run(new Call<>(Rpc.INSPECT, request::build, deadline)).response();
+  }
+
+  /**
+   * Opens a watch at the current node, without blocking and without retries. The network thread
+   * passes on its messages. The result fails when the watch ends, and cancelling it ends the watch.
+   */
+  CompletableFuture<?> watchOnce(WatchRequest request, Consumer<WatchResponse> onMessage) {
+    var call = new Call<>(Rpc.WATCH, () -> request, Deadline.after(Limits.FOREVER_MS));
+    call.isAwaited =
+        message -> {
+          onMessage.accept(message);
+          return false;
+        };
+    Attempt<?, ?> attempt = prepare(untilClosing, call);
+    router.current().send(attempt, false);
+    return attempt.response;
   }
 
   /** Does what is due: timeouts, probes, lookups, reloads and warnings. It does not block. */

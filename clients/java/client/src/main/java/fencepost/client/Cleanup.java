@@ -186,6 +186,7 @@ final class Cleanup {
   private long run(CleanupJob job, Backoff backoff, Deadline deadline) throws InterruptedException {
     try {
       job.attempt(calls, backoff, deadline);
+      job.succeeded = true;
       synchronized (this) {
         inOutage = false;
         remove(job);

@@ -19,6 +19,9 @@ final class CleanupJob {
 
   final CountDownLatch done = new CountDownLatch(1);
 
+  /** Whether the cluster has answered. A job that the client has given up is done too. */
+  volatile boolean succeeded;
+
   /** What the cluster says about an earlier end of the grant. */
   volatile Ended ended = Ended.getDefaultInstance();
 

@@ -6,9 +6,12 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import fencepost.guard.FencingTokens;
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
+import fencepost.v1.IssuerOuterClass.InspectResponse;
+import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
@@ -97,7 +100,7 @@ public final class FencepostClient implements AutoCloseable {
     return acquire(
         resource,
         options,
-        this::newHolder,
+        () -> newHolder(options),
         hold -> {
           hold.candidate = candidate;
           return begin(hold, new Acquisition(hold, resource, options).run(), options);
@@ -123,7 +126,7 @@ public final class FencepostClient implements AutoCloseable {
    *
    * @throws TicketRefusedException if the ticket was used, released or revoked, or has expired
    * @throws InvalidArgumentException if the ticket is damaged or from another issuer, or the
-   *     options have a wait
+   *     options have a wait or an owner
    * @throws InterruptedException on an interrupt; the ticket may then be used up
    */
   public Lease resume(String ticket, HoldOptions options)
@@ -131,6 +134,10 @@ public final class FencepostClient implements AutoCloseable {
     Ticket parsed = Ticket.parse(ticket);
     if (required("options", options).waitMs > 0) {
       throw new InvalidArgumentException("wait", "must be 0, because a resume never waits");
+    }
+    if (options.owner != null) {
+      throw new InvalidArgumentException(
+          "owner", "must not be set, because a ticket keeps its owner");
     }
     String resource = parsed.resource();
     return acquire(
@@ -148,11 +155,44 @@ public final class FencepostClient implements AutoCloseable {
    */
   public boolean releaseTicket(String ticket) throws InterruptedException {
     Ticket parsed = Ticket.parse(ticket);
-    var call =
-        new Call<>(
-            Rpc.RELEASE, () -> parsed.toRelease(calls.cluster), Deadline.after(calls.timeoutMs));
+    return callForTicket(Rpc.RELEASE, () -> parsed.toRelease(calls.cluster)).hasReleased();
+  }
+
+  /**
+   * Keeps a ticket valid for the time that {@link Lease#detach} was given, counted from now. The
+   * ticket stays the same, so this is safe to repeat. A failure or an interrupt releases nothing.
+   *
+   * @throws TicketRefusedException if the ticket was used, released or revoked, or has expired
+   * @throws InvalidArgumentException if the ticket is damaged or from another issuer
+   */
+  public void renewTicket(String ticket) throws TicketRefusedException, InterruptedException {
+    Ticket parsed = Ticket.parse(ticket);
+    RenewOutcome outcome =
+        Renewer.outcome(callForTicket(Rpc.RENEW, () -> parsed.toRenew(calls.cluster)), 0);
+    if (!outcome.hasRenewed()) {
+      throw TicketRefusedException.of(parsed.resource(), outcome.getEnded().getHow());
+    }
+  }
+
+  private <Q, R> R callForTicket(Rpc<Q, R> rpc, Supplier<Q> request) throws InterruptedException {
+    var call = new Call<>(rpc, request, Deadline.after(calls.timeoutMs));
     call.isNewWork = true;
-    return calls.run(call).response().hasReleased();
+    return calls.run(call).response();
+  }
+
+  /**
+   * Returns the ticket of a lock if this {@linkplain HoldOptions#withOwner owner} has it. For a
+   * semaphore, name the slot.
+   *
+   * <p>Use it for recovery, renewal and release. It also finds the lock of a running worker, and
+   * resuming that ticket evicts the worker. Use a new owner for each job, because a repeated
+   * release would free a later hold of the same owner.
+   */
+  public Optional<String> ticketOf(String resource, String owner) throws InterruptedException {
+    Sequencer.checkResource(resource);
+    Identities.checkOwner(owner);
+    InspectResponse state = calls.inspect(resource, Deadline.after(calls.timeoutMs));
+    return Ticket.of(resource, owner, state).map(Ticket::toJson);
   }
 
   /** Acquires a slot of a semaphore if one is free. */
@@ -184,7 +224,7 @@ public final class FencepostClient implements AutoCloseable {
     return acquire(
         resource,
         options,
-        this::newHolder,
+        () -> newHolder(options),
         hold -> new SlotSearch(hold, resource, slots, options).run());
   }
 
@@ -201,9 +241,11 @@ public final class FencepostClient implements AutoCloseable {
   }
 
   /**
-   * Acquires the locks of 1 to 64 resources. It ignores duplicates, and acquires the locks in
+   * Acquires the locks of 1 to 64 resources. It ignores duplicates, and waits for the locks in
    * sorted order, so that two calls cannot deadlock. They share one wait, during which the earlier
    * locks are held. If it fails, it releases them all.
+   *
+   * <p>With a wait, free locks take two round trips in all, and their tokens may be in any order.
    *
    * @throws NotAcquiredException if one lock is not free in time, or is lost during the call
    */
@@ -213,7 +255,7 @@ public final class FencepostClient implements AutoCloseable {
     return acquire(
         sorted.get(0),
         options,
-        this::newHolder,
+        () -> newHolder(options),
         hold -> new GroupAcquisition(hold, sorted, options).run());
   }
 
@@ -221,8 +263,8 @@ public final class FencepostClient implements AutoCloseable {
     T run(Hold hold) throws E, InterruptedException;
   }
 
-  private String newHolder() {
-    return Identities.holder(holderStart);
+  private String newHolder(HoldOptions options) {
+    return Identities.holder(options.owner == null ? holderStart : options.owner);
   }
 
   /**
@@ -242,7 +284,7 @@ public final class FencepostClient implements AutoCloseable {
         return acquirer.run(hold);
       } catch (Exception | Error e) {
         hold.abandon(e);
-        if (hold.candidate == null || !isTemporary(e)) {
+        if (hold.candidate == null || !continuesElection(e)) {
           hold.emitNotAcquired(e);
           throw e;
         }
@@ -253,7 +295,7 @@ public final class FencepostClient implements AutoCloseable {
     }
   }
 
-  private static boolean isTemporary(Throwable outcome) {
+  private static boolean continuesElection(Throwable outcome) {
     return outcome instanceof NotAcquiredException
         || (outcome instanceof CallFailedException failure && failure.isRetryable());
   }

@@ -21,6 +21,14 @@ public abstract class FencepostException extends RuntimeException {
     return canHaveHadEffect;
   }
 
+  /**
+   * Returns whether the same job can succeed if it runs again later: after an outage, a timeout,
+   * overload, a full quota or a lost lease. It does not say how much of the work was done.
+   */
+  public boolean isTemporary() {
+    return false;
+  }
+
   void setEffect(boolean possible) {
     canHaveHadEffect = possible;
   }

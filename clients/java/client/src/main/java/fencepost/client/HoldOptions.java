@@ -20,17 +20,22 @@ public final class HoldOptions {
   /** 0 stands for the client's timeout. */
   final long timeoutMs;
 
-  private HoldOptions(long ttlMs, long waitMs, long atLeastMs, long atMostMs, long timeoutMs) {
+  /** Null stands for the client's holder name. */
+  final String owner;
+
+  private HoldOptions(
+      long ttlMs, long waitMs, long atLeastMs, long atMostMs, long timeoutMs, String owner) {
     this.ttlMs = ttlMs;
     this.waitMs = waitMs;
     this.atLeastMs = atLeastMs;
     this.atMostMs = atMostMs;
     this.timeoutMs = timeoutMs;
+    this.owner = owner;
   }
 
   /** Returns the defaults: a TTL of 30 s, no wait, and renewals until the lease is closed. */
   public static HoldOptions defaults() {
-    return new HoldOptions(0, 0, 0, Limits.FOREVER_MS, 0);
+    return new HoldOptions(0, 0, 0, Limits.FOREVER_MS, 0, null);
   }
 
   /**
@@ -39,13 +44,13 @@ public final class HoldOptions {
    */
   public HoldOptions withTtl(Duration ttl) {
     long ms = Limits.check("ttl", ttl, Limits.TTL_MIN_MS, Limits.DAY_MS);
-    return new HoldOptions(ms, waitMs, atLeastMs, atMostMs, timeoutMs);
+    return new HoldOptions(ms, waitMs, atLeastMs, atMostMs, timeoutMs, owner);
   }
 
   /** Sets how long to wait in the queue if another holder has the lock: up to 24 h. */
   public HoldOptions withWait(Duration wait) {
     return new HoldOptions(
-        ttlMs, Limits.check("wait", wait, 0, Limits.DAY_MS), atLeastMs, atMostMs, timeoutMs);
+        ttlMs, Limits.check("wait", wait, 0, Limits.DAY_MS), atLeastMs, atMostMs, timeoutMs, owner);
   }
 
   /**
@@ -54,7 +59,7 @@ public final class HoldOptions {
    */
   public HoldOptions withAtLeast(Duration atLeast) {
     long ms = Limits.check("atLeast", atLeast, Limits.TTL_MIN_MS, Limits.DAY_MS);
-    return new HoldOptions(ttlMs, waitMs, ms, atMostMs, timeoutMs);
+    return new HoldOptions(ttlMs, waitMs, ms, atMostMs, timeoutMs, owner);
   }
 
   /**
@@ -65,7 +70,7 @@ public final class HoldOptions {
    */
   public HoldOptions withAtMost(Duration atMost) {
     long ms = Limits.check("atMost", atMost, 0, Limits.FOREVER_MS);
-    return new HoldOptions(ttlMs, waitMs, atLeastMs, ms, timeoutMs);
+    return new HoldOptions(ttlMs, waitMs, atLeastMs, ms, timeoutMs, owner);
   }
 
   /**
@@ -75,7 +80,17 @@ public final class HoldOptions {
    */
   public HoldOptions withTimeout(Duration timeout) {
     long ms = Limits.check("timeout", timeout, 1, Limits.DAY_MS);
-    return new HoldOptions(ttlMs, waitMs, atLeastMs, atMostMs, ms);
+    return new HoldOptions(ttlMs, waitMs, atLeastMs, atMostMs, ms, owner);
+  }
+
+  /**
+   * Names the owner of the hold, such as a job id, so that {@link FencepostClient#ticketOf} finds
+   * its lock. It has 1 to 44 characters and no slash, and begins the holder name. Two holds with
+   * one owner still exclude each other.
+   */
+  public HoldOptions withOwner(String owner) {
+    Identities.checkOwner(owner);
+    return new HoldOptions(ttlMs, waitMs, atLeastMs, atMostMs, timeoutMs, owner);
   }
 
   long timeoutOr(long defaultMs) {

@@ -7,6 +7,8 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.SecureRandom;
 import java.util.HexFormat;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 
 /**
  * Makes holder names and request ids. Two holds with one name would take over each other's lock.
@@ -14,6 +16,9 @@ import java.util.HexFormat;
 final class Identities {
   /** With the random end, a name has 55 characters. A node may put the caller's name before it. */
   private static final int START_CHARS_MAX = 44;
+
+  /** The caller's name if a node has added it, the start, and the random end of all libraries. */
+  private static final Pattern HOLDER = Pattern.compile("(?:[^/]*/)?([^/]+):[0-9a-f]{10}");
 
   private static final SecureRandom RANDOM = new SecureRandom();
 
@@ -23,11 +28,29 @@ final class Identities {
     return cut(start, START_CHARS_MAX) + ":" + HexFormat.of().formatHex(random(5));
   }
 
+  static boolean hasOwner(String holder, String owner) {
+    Matcher parts = HOLDER.matcher(holder);
+    return parts.matches() && parts.group(1).equals(owner);
+  }
+
   static void checkHolder(String name) {
-    if (name == null || !name.matches("(?!\\p{Z})[^\\p{Cc}\\p{Cs}]{1,80}(?<!\\p{Z})")) {
+    checkName("holder", name, 80);
+  }
+
+  static void checkOwner(String owner) {
+    checkName("owner", owner, START_CHARS_MAX);
+    if (owner.contains("/")) {
+      throw new InvalidArgumentException("owner", "must not contain a slash");
+    }
+  }
+
+  private static void checkName(String field, String name, int limit) {
+    if (name == null || !name.matches("(?!\\p{Z})[^\\p{Cc}\\p{Cs}]{1," + limit + "}(?<!\\p{Z})")) {
       throw new InvalidArgumentException(
-          "holder",
-          "must have 1 to 80 characters, no control characters, and no whitespace at either end");
+          field,
+          "must have 1 to "
+              + limit
+              + " characters, no control characters, and no whitespace at either end");
     }
   }
 

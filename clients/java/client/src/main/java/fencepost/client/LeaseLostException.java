@@ -17,4 +17,9 @@ public final class LeaseLostException extends FencepostException {
     this.resource = resource;
     this.isOutage = isOutage;
   }
+
+  @Override
+  public boolean isTemporary() {
+    return true;
+  }
 }

@@ -69,12 +69,15 @@ final class MemoryNode {
   private final ResponseHeader header;
   private final LongSupplier tokens;
   private final Map<String, Lock> locks = new HashMap<>();
-  private final Map<Consumer<Object>, String> watches = new HashMap<>();
+  private final Map<Consumer<Object>, WatchRequest> watches = new HashMap<>();
   private final Map<Long, EndedHow> endings = new LinkedHashMap<>();
   private final Map<String, Long> marks = new HashMap<>();
 
   /** The request ids of the waiters that an outage has removed. */
   private final Set<ByteString> detached = new HashSet<>();
+
+  /** Counts the changes of holders. A List returns it as its log position. */
+  private long changes;
 
   private long lastToken;
   private boolean available = true;
@@ -106,11 +109,7 @@ final class MemoryNode {
     } else if (message instanceof ListRequest request) {
       reply.accept(list(request));
     } else if (message instanceof WatchRequest request) {
-      // There is no history. The client ignores an event that changes nothing.
-      find(request.getResource());
-      watches.put(reply, request.getResource());
-      reply.accept(event(request.getResource()));
-      startTicking();
+      watch(request, reply);
     } else {
       reply.accept(StatusResponse.newBuilder().setHeader(header).setInTouch(true).build());
     }
@@ -274,7 +273,23 @@ final class MemoryNode {
         response.addGrants(lock.grant);
       }
     }
+    response.getHeaderBuilder().setAppliedIndex(changes);
     return response.build();
+  }
+
+  /** There is no history, so the watch of a prefix fails if it may have missed a change. */
+  private void watch(WatchRequest request, Consumer<Object> reply) {
+    if (request.hasResource()) {
+      find(request.getResource());
+      watches.put(reply, request);
+      reply.accept(event(request.getResource())); // The client ignores it if it changes nothing.
+    } else if (request.getAfter().getIndex() == changes) {
+      watches.put(reply, request);
+      reply.accept(WatchResponse.newBuilder().setHeader(header).build());
+    } else {
+      reply.accept(Status.OUT_OF_RANGE);
+    }
+    startTicking();
   }
 
   /** Applies the expiries that are due. Returns null if the resource is free. */
@@ -348,11 +363,14 @@ final class MemoryNode {
   }
 
   private void publish(String resource) {
+    changes++;
     // A reply can cancel its watch.
     Map.copyOf(watches)
         .forEach(
             (reply, watched) -> {
-              if (watched.equals(resource)) {
+              if (watched.hasPrefix()
+                  ? resource.startsWith(watched.getPrefix())
+                  : resource.equals(watched.getResource())) {
                 reply.accept(event(resource));
               }
             });
@@ -361,7 +379,8 @@ final class MemoryNode {
   private WatchResponse event(String resource) {
     Lock lock = locks.get(resource);
     var response = WatchResponse.newBuilder().setHeader(header);
-    var event = response.addEventsBuilder().setKind(WatchEventKind.WATCH_EVENT_KIND_RELEASED);
+    var event = response.addEventsBuilder().setResource(resource);
+    event.setKind(WatchEventKind.WATCH_EVENT_KIND_RELEASED);
     if (lock != null) {
       event
           .setKind(WatchEventKind.WATCH_EVENT_KIND_GRANTED)

@@ -56,4 +56,9 @@ public final class NotAcquiredException extends Exception {
   public String resource() {
     return resource;
   }
+
+  /** Returns true, because the lock may be free later. */
+  public boolean isTemporary() {
+    return true;
+  }
 }

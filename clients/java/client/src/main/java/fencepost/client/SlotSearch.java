@@ -6,6 +6,7 @@ import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.InspectResponse;
 import fencepost.v1.IssuerOuterClass.ListRequest;
 import fencepost.v1.IssuerOuterClass.ListResponse;
+import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.HashSet;
@@ -29,7 +30,7 @@ final class SlotSearch {
   private static final int NAME_CHARS_MAX = 148;
 
   private static final HoldOptions QUEUE = HoldOptions.defaults().withTtl(Duration.ofSeconds(5));
-  private static final long LIST_INTERVAL_MS = 100;
+  private static final long PAUSE_MIN_MS = 100;
 
   /** The protocol's limit for one List. */
   private static final int PAGE_SIZE = 1_000;
@@ -49,12 +50,16 @@ final class SlotSearch {
   private final String prefix;
   private final String queue;
   private final int slots;
+  private final List<String> slotNames;
   private final HoldOptions options;
   private final Deadline waitEnd;
   private boolean warned;
 
-  /** Null until the caller queues. */
-  private QueueTurn turn;
+  /** The header of the first page of the last List. */
+  private ResponseHeader listed;
+
+  /** The request for the queue lock. Null until the caller queues. */
+  private BackgroundAcquisition turn;
 
   SlotSearch(Hold hold, String name, int slots, HoldOptions options) {
     this.hold = hold;
@@ -64,6 +69,7 @@ final class SlotSearch {
     this.options = options;
     prefix = name + "/slots/";
     queue = prefix + "queue";
+    slotNames = IntStream.range(0, slots).mapToObj(n -> prefix + n).toList();
     waitEnd = Deadline.after(options.waitMs);
   }
 
@@ -122,13 +128,16 @@ final class SlotSearch {
   }
 
   private Optional<Lease> waitForSlot() throws InterruptedException {
-    turn = new QueueTurn(hold, queue, QUEUE.withWait(Duration.ofMillis(waitEnd.remainingMs())));
+    HoldOptions rest = QUEUE.withWait(Duration.ofMillis(waitEnd.remainingMs()));
+    turn = new BackgroundAcquisition(new Acquisition(hold, queue, rest));
     Optional<Lease> slot;
     try {
-      turn.start();
+      if (!turn.tryStart(calls.threads)) {
+        turn.run(); // Without a second thread, the caller passes no other waiter.
+      }
       slot = pollBehindOthers();
-      if (slot.isEmpty() && turn.hasCome()) {
-        slot = pollAsFirst();
+      if (slot.isEmpty() && turn.lease().isPresent()) {
+        slot = waitAsFirst();
       } else if (slot.isEmpty()) {
         turn.throwFailure();
       }
@@ -137,7 +146,8 @@ final class SlotSearch {
     }
     if (slot.isPresent()) {
       // A hold that fails releases the queue lock with its other leases.
-      slot.get().queueCleanup = turn.release();
+      turn.lease().ifPresent(hold::release);
+      slot.get().queueCleanup = hold.startCleanup();
     }
     return slot;
   }
@@ -146,7 +156,7 @@ final class SlotSearch {
   private Optional<Lease> pollBehindOthers() throws InterruptedException {
     Moment joined = calls.now();
     int mostAhead = 1;
-    long pauseMs = LIST_INTERVAL_MS;
+    long pauseMs = PAUSE_MIN_MS;
     Optional<Lease> slot = Optional.empty();
     while (slot.isEmpty() && !turn.awaitEnd(pauseMs)) {
       int ahead = countAhead();
@@ -160,18 +170,24 @@ final class SlotSearch {
       }
       mostAhead = Math.max(mostAhead, ahead);
       pauseMs = joined.elapsedMs() / 2 * ahead / mostAhead;
-      pauseMs = Math.max(LIST_INTERVAL_MS, Math.min(pauseMs, ahead * PAUSE_PER_CALLER_MAX_MS));
+      pauseMs = Math.max(PAUSE_MIN_MS, Math.min(pauseMs, ahead * PAUSE_PER_CALLER_MAX_MS));
     }
     return slot;
   }
 
-  private Optional<Lease> pollAsFirst() throws InterruptedException {
-    while (true) {
-      Optional<Lease> slot = trySlots(look(0).spare);
-      if (slot.isPresent() || waitEnd.hasPassed()) {
-        return slot;
-      }
-      calls.pause(Math.min(LIST_INTERVAL_MS, waitEnd.remainingMs()));
+  private Optional<Lease> waitAsFirst() throws InterruptedException {
+    Optional<Lease> slot = trySlots(look(0).spare);
+    if (slot.isPresent() || waitEnd.hasPassed()) {
+      return slot;
+    }
+    try (var watch = new SlotWatch(calls, prefix, slotNames, listed)) {
+      do {
+        slot = trySlots(watch.awaitFree(waitEnd).stream().toList());
+        if (slot.isEmpty()) {
+          slot = trySlots(look(0).spare);
+        }
+      } while (slot.isEmpty() && !waitEnd.hasPassed());
+      return slot;
     }
   }
 
@@ -193,8 +209,8 @@ final class SlotSearch {
       return new Look(List.of(), true);
     }
     Set<String> held = list();
-    boolean othersWait = held.contains(queue) && (turn == null || !turn.hasCome());
-    var free = IntStream.range(0, slots).mapToObj(n -> prefix + n).filter(n -> !held.contains(n));
+    boolean othersWait = held.contains(queue) && (turn == null || turn.lease().isEmpty());
+    var free = slotNames.stream().filter(slot -> !held.contains(slot));
     return new Look(free.skip(othersWait ? Math.max(ahead, 1) : 0).toList(), othersWait);
   }
 
@@ -218,6 +234,9 @@ final class SlotSearch {
     do {
       ListResponse page =
           calls.run(new Call<>(Rpc.LIST, request::build, readDeadline())).response();
+      if (request.getPageToken().isEmpty()) {
+        listed = page.getHeader();
+      }
       page.getGrantsList().forEach(grant -> held.add(grant.getResource()));
       request.setPageToken(page.getNextPageToken());
     } while (!request.getPageToken().isEmpty());

@@ -9,7 +9,11 @@ import com.google.gson.stream.JsonWriter;
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.Grant;
+import fencepost.v1.IssuerOuterClass.InspectResponse;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.RenewItem;
+import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.ResumeRequest;
 import java.io.IOException;
 import java.io.StringReader;
@@ -45,6 +49,18 @@ record Ticket(String resource, String holder, long token, String issuer) {
       throw invalid("is damaged: its " + e.getMessage());
     }
     return ticket;
+  }
+
+  /** Returns the ticket of a resource's grant, if it has this owner. */
+  static Optional<Ticket> of(String resource, String owner, InspectResponse state) {
+    Grant grant = state.getGrant();
+    if (!Identities.hasOwner(grant.getHolder(), owner)) {
+      return Optional.empty();
+    }
+    // The holder keeps its caller's name, which a node does not add twice.
+    long token = grant.getToken().getValue();
+    return Optional.of(
+        new Ticket(resource, grant.getHolder(), token, state.getHeader().getIssuer()));
   }
 
   /** Returns the fields of a JSON object whose values are strings. */
@@ -108,6 +124,13 @@ record Ticket(String resource, String holder, long token, String issuer) {
         .setRequestId(acquire.getRequestId())
         .setAttempt(acquire.getAttempt())
         .build();
+  }
+
+  /** Sets no TTL, which could shorten the lease of a running worker. */
+  RenewRequest toRenew(KnownCluster cluster) {
+    checkIssuer(cluster);
+    var item = RenewItem.newBuilder().setResource(resource).setHolder(holder).setToken(token);
+    return RenewRequest.newBuilder().addItems(item).build();
   }
 
   ReleaseRequest toRelease(KnownCluster cluster) {

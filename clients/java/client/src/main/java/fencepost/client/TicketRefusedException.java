@@ -5,8 +5,8 @@ import fencepost.v1.IssuerOuterClass.EndedHow;
 import java.util.Locale;
 
 /**
- * A ticket cannot be resumed, now or later. This does not mean that its work is done: the process
- * that resumed it may have crashed.
+ * A ticket cannot be resumed or renewed, now or later. This does not mean that its work is done:
+ * the process that resumed it may have crashed.
  */
 public final class TicketRefusedException extends Exception {
   private static final long serialVersionUID = 1;
@@ -68,5 +68,10 @@ public final class TicketRefusedException extends Exception {
   /** Returns why the ticket is no longer valid. */
   public Reason reason() {
     return reason;
+  }
+
+  /** Returns false, because a refused ticket never becomes valid again. */
+  public boolean isTemporary() {
+    return false;
   }
 }

@@ -25,4 +25,9 @@ public final class InvalidArgumentException extends IllegalArgumentException {
   public String field() {
     return field;
   }
+
+  /** Returns false, because the same call would fail again. */
+  public boolean isTemporary() {
+    return false;
+  }
 }

@@ -30,6 +30,7 @@ import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import fencepost.v1.IssuerOuterClass.ResumeRequest;
 import fencepost.v1.IssuerOuterClass.ResumeResponse;
+import fencepost.v1.IssuerOuterClass.WatchResponse;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import fencepost.v1.IssuerOuterClass.WithdrawResponse;
 import fencepost.v1.TicketsGrpc;
@@ -50,7 +51,9 @@ import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
 import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
 import io.grpc.protobuf.StatusProto;
+import io.grpc.stub.ServerCallStreamObserver;
 import io.grpc.stub.ServerCalls;
+import io.grpc.stub.StreamObserver;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.net.SocketAddress;
@@ -109,6 +112,9 @@ public final class FakeCluster implements AutoCloseable {
 
   /** Includes those that were refused. */
   final List<FakeStream> streams = new CopyOnWriteArrayList<>();
+
+  /** The open watches that the script has left unanswered. */
+  final List<ServerCallStreamObserver<WatchResponse>> watches = new CopyOnWriteArrayList<>();
 
   /** Runs for each new stream. By default, every request is a single call. */
   volatile Consumer<FakeStream> onStream = stream -> stream.end(Status.UNIMPLEMENTED.asException());
@@ -364,7 +370,18 @@ public final class FakeCluster implements AutoCloseable {
     serve(issuer, node, Rpc.WITHDRAW, this::withdraw);
     serve(issuer, node, Rpc.INSPECT, this::inspect);
     serve(issuer, node, Rpc.LIST, this::list);
-    serve(issuer, node, Rpc.WATCH, request -> SILENCE);
+    issuer.addMethod(
+        Rpc.WATCH.method(),
+        ServerCalls.asyncServerStreamingCall(
+            (request, observer) -> {
+              Object result = respond(node, request, any -> SILENCE);
+              if (result == SILENCE) {
+                var watch = (ServerCallStreamObserver<WatchResponse>) observer;
+                watch.setOnCancelHandler(() -> watches.remove(watch));
+                watches.add(watch);
+              }
+              reply(Rpc.WATCH, observer, result);
+            }));
     issuer.addMethod(
         IssuerGrpc.getPipelineMethod(),
         ServerCalls.asyncBidiStreamingCall(
@@ -418,16 +435,16 @@ public final class FakeCluster implements AutoCloseable {
     service.addMethod(
         rpc.method(),
         ServerCalls.asyncUnaryCall(
-            (request, observer) -> {
-              Object result = respond(node, request, usual);
-              if (result instanceof Throwable error) {
-                observer.onError(error);
-              } else if (result instanceof Message.Builder response) {
-                observer.onNext(
-                    rpc.method().parseResponse(response.build().toByteString().newInput()));
-                observer.onCompleted();
-              }
-            }));
+            (request, observer) -> reply(rpc, observer, respond(node, request, usual))));
+  }
+
+  private static <R> void reply(Rpc<?, R> rpc, StreamObserver<R> observer, Object result) {
+    if (result instanceof Throwable error) {
+      observer.onError(error);
+    } else if (result instanceof Message.Builder response) {
+      observer.onNext(rpc.method().parseResponse(response.build().toByteString().newInput()));
+      observer.onCompleted();
+    }
   }
 
   @Override

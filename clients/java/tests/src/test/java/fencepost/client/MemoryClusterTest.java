@@ -4,7 +4,13 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import fencepost.v1.IssuerOuterClass.ListRequest;
+import fencepost.v1.IssuerOuterClass.ListResponse;
+import fencepost.v1.IssuerOuterClass.WatchRequest;
+import fencepost.v1.IssuerOuterClass.WatchResponse;
+import io.grpc.Status;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
@@ -111,5 +117,24 @@ class MemoryClusterTest {
     assertEquals("10.0.0.7:8080", leader.holder().substring(0, leader.holder().lastIndexOf(':')));
     lease.close();
     assertEquals(Optional.empty(), holders.next());
+  }
+
+  @Test
+  void watchOfAPrefixMissesNoChangeAfterItsList() {
+    var node = new MemoryNode("memory", System::nanoTime);
+    node.occupy("s/0", token -> {});
+    var watch = WatchRequest.newBuilder().setPrefix("s/");
+    node.handle(
+        ListRequest.getDefaultInstance(),
+        page ->
+            watch.getAfterBuilder().setIndex(((ListResponse) page).getHeader().getAppliedIndex()));
+    var messages = new ArrayList<Object>();
+    node.handle(watch.build(), messages::add);
+    node.occupy("other", token -> {});
+    node.revoke("s/0", token -> {});
+    assertEquals("s/0", ((WatchResponse) messages.get(1)).getEvents(0).getResource());
+    node.handle(watch.build(), messages::add);
+    assertEquals(Status.OUT_OF_RANGE, messages.get(2));
+    node.setAvailable(false); // ends the watch
   }
 }

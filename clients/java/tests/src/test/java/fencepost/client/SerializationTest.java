@@ -1,6 +1,7 @@
 package fencepost.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -10,6 +11,8 @@ import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
 import fencepost.guard.StaleTokenException;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.AcquireResponse;
+import fencepost.v1.IssuerOuterClass.EndedHow;
 import io.grpc.Status;
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
@@ -95,7 +98,28 @@ class SerializationTest {
     assertEquals(failure.code(), Status.fromThrowable(original).getCode());
     assertEquals("resource", copy(InvalidArgumentException.class, () -> client.hold("")).field());
     client.close();
-    copy(LeaseLostException.class, lease::check);
-    copy(ClientClosedException.class, () -> client.hold("r"));
+    assertTrue(copy(LeaseLostException.class, lease::check).isTemporary());
+    assertFalse(copy(ClientClosedException.class, () -> client.hold("r")).isTemporary());
+  }
+
+  private boolean isTemporary(Object response) throws Exception {
+    cluster.on(AcquireRequest.class, request -> response);
+    return copy(CallFailedException.class, () -> client.hold("r")).isTemporary();
+  }
+
+  @Test
+  void copyOfAFailureKnowsWhetherItIsTemporary() throws Exception {
+    for (Status status :
+        List.of(
+            Status.PERMISSION_DENIED,
+            Status.UNAUTHENTICATED,
+            Status.INVALID_ARGUMENT,
+            Status.FAILED_PRECONDITION)) {
+      assertFalse(isTemporary(FakeCluster.error(status, Map.of())), status::toString);
+    }
+    assertTrue(isTemporary(FakeCluster.error(Status.RESOURCE_EXHAUSTED, "LIMIT", Map.of())));
+    var revoked = AcquireResponse.newBuilder();
+    revoked.getEndedBuilder().setHow(EndedHow.ENDED_HOW_REVOKED);
+    assertTrue(isTemporary(revoked));
   }
 }

@@ -1,6 +1,9 @@
 package fencepost.client;
 
 import static fencepost.client.FakeCluster.eventually;
+import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_GRANTED;
+import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_RELEASED;
+import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_SUPERSEDED;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -14,6 +17,9 @@ import fencepost.v1.IssuerOuterClass.Held;
 import fencepost.v1.IssuerOuterClass.ListRequest;
 import fencepost.v1.IssuerOuterClass.ListResponse;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.WatchEventKind;
+import fencepost.v1.IssuerOuterClass.WatchRequest;
+import fencepost.v1.IssuerOuterClass.WatchResponse;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import io.grpc.Status;
 import java.time.Duration;
@@ -140,9 +146,12 @@ class SlotsTest {
   }
 
   @Test
-  void interruptReleasesTheQueueLock() throws Exception {
+  void interruptEndsTheWatchAndReleasesTheQueueLock() throws Exception {
     client.holdSlot("s", 1);
-    startWaiter().interrupt();
+    Thread thread = startWaiter();
+    eventually(() -> !cluster.watches.isEmpty());
+    thread.interrupt();
+    eventually(cluster.watches::isEmpty);
     assertInstanceOf(
         InterruptedException.class, assertThrows(ExecutionException.class, waiter::get).getCause());
     eventually(() -> !cluster.isLocked(QUEUE));
@@ -177,6 +186,7 @@ class SlotsTest {
   void slowReleaseOfTheQueueLockDoesNotHoldBackTheSlot() throws Exception {
     afterQueue(request -> request instanceof ReleaseRequest ? FakeCluster.SILENCE : null);
     client.holdSlot("s", 2, LONG).check();
+    assertEquals(List.of(), cluster.requests(WatchRequest.class));
     assertTrue(cluster.isLocked(QUEUE));
   }
 
@@ -281,5 +291,54 @@ class SlotsTest {
     var impatient = cluster.client(options -> options.timeout(Duration.ofMillis(100)));
     var error = assertThrows(CallFailedException.class, () -> impatient.holdSlot("s", 2, LONG));
     assertEquals(Status.Code.PERMISSION_DENIED, error.code());
+  }
+
+  /** Sends one message on the watch of the first waiter. */
+  private void report(String slot, WatchEventKind... kinds) throws InterruptedException {
+    var message = WatchResponse.newBuilder();
+    for (WatchEventKind kind : kinds) {
+      message.addEventsBuilder().setResource("s/slots/" + slot).setKind(kind);
+    }
+    eventually(() -> !cluster.watches.isEmpty());
+    cluster.watches.get(0).onNext(message.build());
+  }
+
+  @Test
+  void firstWaiterListsRarelyAndTakesOnlyASlotThatItsWatchFrees() throws Exception {
+    cluster.on(ListRequest.class, request -> page("0"));
+    startWaiter();
+    report("0", WATCH_EVENT_KIND_SUPERSEDED, WATCH_EVENT_KIND_GRANTED);
+    for (String other : List.of("1", "00", "queue")) {
+      report(other, WATCH_EVENT_KIND_RELEASED);
+    }
+    int before;
+    do {
+      before = lists();
+      Thread.sleep(400);
+    } while (lists() > before);
+    assertFalse(waiter.isDone());
+
+    report("0", WATCH_EVENT_KIND_RELEASED);
+    assertEquals("s/slots/0", waiter.get().resource());
+    eventually(cluster.watches::isEmpty);
+    WatchRequest watch = cluster.requests(WatchRequest.class).get(0);
+    assertEquals("s/slots/", watch.getPrefix());
+    assertTrue(watch.getAfter().getIndex() > 0);
+  }
+
+  @Test
+  void evictedWatchIsReplacedByPolling() throws Exception {
+    Lease first = client.holdSlot("s", 1, LONG);
+    startWaiter();
+    report("0");
+    cluster.watches.get(0).onError(FakeCluster.error(Status.RESOURCE_EXHAUSTED, "LIMIT", Map.of()));
+    int before;
+    do {
+      before = lists();
+      Thread.sleep(400);
+    } while (lists() < before + 2);
+    first.close();
+    waiter.get().check();
+    assertEquals(1, cluster.requests(WatchRequest.class).size());
   }
 }

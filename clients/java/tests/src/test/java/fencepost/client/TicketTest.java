@@ -19,7 +19,9 @@ import fencepost.v1.IssuerOuterClass.ResumeRequest;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import io.grpc.Status;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
@@ -290,5 +292,73 @@ class TicketTest {
     Lease lease = nodes.client().hold("r");
     nodes.forgetLocks();
     assertThrows(LeaseLostException.class, () -> lease.detach(HOUR));
+  }
+
+  @Test
+  void renewalKeepsTheTicketAndItsTimeUntilItExpires() throws Exception {
+    String ticket = nodes.client().hold("r").detach(HOUR);
+    var keeper = nodes.client();
+    for (int i = 0; i < 2; i++) {
+      nodes.advanceMinutes(40);
+      keeper.renewTicket(ticket);
+      assertEquals(60, nodes.remainingMinutes("r"));
+    }
+    assertInvalid("ticket", () -> client.renewTicket(ticket));
+    nodes.advanceMinutes(61);
+    var refusal = assertThrows(TicketRefusedException.class, () -> keeper.renewTicket(ticket));
+    assertEquals(Reason.EXPIRED, refusal.reason());
+    assertFalse(refusal.isTemporary());
+  }
+
+  @Test
+  void interruptedRenewalReleasesNothing() throws Exception {
+    var keeper = nodes.client();
+    String ticket = keeper.hold("r").detach(HOUR);
+    nodes.calls.clear();
+    nodes.on(RenewRequest.class, request -> SILENCE);
+    Callable<?> renew =
+        () -> {
+          keeper.renewTicket(ticket);
+          return null;
+        };
+    assertInstanceOf(
+        InterruptedException.class, stopped(RenewRequest.class, renew, Thread::interrupt));
+    keeper.close();
+    assertTrue(nodes.isLocked("r"));
+  }
+
+  @Test
+  void ownerExcludesItselfAndSurvivesAResume() throws Exception {
+    String owner = "a:" + "🔒".repeat(42);
+    var options = HoldOptions.defaults().withOwner(owner).withTtl(HOUR).withWait(Duration.ZERO);
+    String ticket = client.hold("r", options).detach(HOUR);
+    assertThrows(NotAcquiredException.class, () -> client.hold("r", options));
+    assertEquals(Optional.of(ticket), client.ticketOf("r", owner));
+    assertEquals(Optional.empty(), client.ticketOf("r", "a"));
+    assertInvalid("owner", () -> client.resume(ticket, options));
+    assertEquals(Optional.of(client.resume(ticket).detach(HOUR)), client.ticketOf("r", owner));
+
+    assertTrue(client.ticketOf(client.holdSlot("s", 1, options).resource(), owner).isPresent());
+    client.holdAll(List.of("a", "b"), options);
+    assertTrue(client.ticketOf("b", owner).isPresent());
+  }
+
+  @Test
+  void ownerIsAllBetweenTheCallerAndTheRandomEnd() {
+    assertTrue(Identities.hasOwner("app/job:0123456789", "job"));
+    for (String holder : List.of("job", "job:7", "my-job:0123456789", "app/x/job:0123456789")) {
+      assertFalse(Identities.hasOwner(holder, "job"), holder);
+    }
+  }
+
+  @Test
+  void badOwnerSendsNothing() {
+    var finder = nodes.client();
+    for (String owner :
+        Arrays.asList(null, "", "x".repeat(45), "a/b", " a", "a ", "a\nb", "\ud800")) {
+      assertInvalid("owner", () -> HoldOptions.defaults().withOwner(owner));
+      assertInvalid("owner", () -> finder.ticketOf("r", owner));
+    }
+    assertEquals(List.of(), nodes.calls);
   }
 }

@@ -2,12 +2,11 @@ package fencepost.client;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
-import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.CountDownLatch;
 
-/** A request for the queue lock of a semaphore, which runs beside the {@link SlotSearch}. */
-final class QueueTurn {
-  private final Hold hold;
+/** An {@link Acquisition} that runs beside its caller, which must {@link #stop} it in any case. */
+final class BackgroundAcquisition {
   private final Acquisition acquisition;
   private final CountDownLatch ended = new CountDownLatch(1);
   private volatile Lease lease;
@@ -16,24 +15,22 @@ final class QueueTurn {
   /** Null if the request runs in the caller's thread. */
   private Thread thread;
 
-  QueueTurn(Hold hold, String resource, HoldOptions options) {
-    this.hold = hold;
-    acquisition = new Acquisition(hold, resource, options);
+  BackgroundAcquisition(Acquisition acquisition) {
+    this.acquisition = acquisition;
   }
 
-  /** If there is no thread for the request, this waits for its end. The caller then passes none. */
-  void start() {
-    thread = hold.calls.threads.tryStartWaiter(this::run);
-    if (thread == null) {
-      run();
-    }
+  /** Returns false if there is no thread for the request. */
+  boolean tryStart(Threads threads) {
+    thread = threads.tryStartWaiter(this::run);
+    return thread != null;
   }
 
-  private void run() {
+  /** Makes the request on the current thread. */
+  void run() {
     try {
       lease = acquisition.run();
     } catch (NotAcquiredException e) {
-      // The wait is over.
+      // Another holder has the lock.
     } catch (InterruptedException | RuntimeException | Error e) {
       failure = e;
     } finally {
@@ -46,9 +43,9 @@ final class QueueTurn {
     return ended.getCount() == 0 || ended.await(ms, MILLISECONDS);
   }
 
-  /** Whether the caller has got the queue lock. */
-  boolean hasCome() {
-    return lease != null;
+  /** Returns the lease, once the request has got it. */
+  Optional<Lease> lease() {
+    return Optional.ofNullable(lease);
   }
 
   /** Throws the failure of the request, if it had one. */
@@ -68,13 +65,5 @@ final class QueueTurn {
       thread.interrupt();
       Threads.uninterruptibly(ended::await);
     }
-  }
-
-  /** Leaves the queue in the background, after {@link #stop}. Returns the jobs that do so. */
-  List<CleanupJob> release() {
-    if (lease != null) {
-      hold.release(lease);
-    }
-    return hold.startCleanup();
   }
 }
