@@ -35,8 +35,8 @@ func randomBytes(count int) []byte {
 }
 
 // newHolder returns a name for one hold. Two holds with the same name would supersede each other.
-func (c *Client) newHolder() string {
-	return c.holderPrefix + hex.EncodeToString(randomBytes(holderRandomBytes))
+func newHolder(prefix string) string {
+	return prefix + hex.EncodeToString(randomBytes(holderRandomBytes))
 }
 
 // campaign is acquire without a time limit.
@@ -49,7 +49,7 @@ func (h *hold) campaign(ctx context.Context, resource string) error {
 		case err == nil || errors.Is(err, context.Canceled):
 			return err
 		case errors.Is(err, ErrNotAcquired):
-		case !isTemporary(err) && status.Code(err) != codes.Aborted:
+		case !isTemporaryStatus(err) && status.Code(err) != codes.Aborted:
 			return err
 		default:
 			h.client.log.keepsFailing(err)
@@ -74,9 +74,13 @@ func (h *hold) acquire(ctx context.Context, resource string, wait time.Duration)
 // obtain gives the lease its token and starts its renewals, or cleans up after its request. After a
 // success, the caller must release the lease.
 func (h *hold) obtain(ctx context.Context, lease *Lease, wait time.Duration) error {
-	waitEnd := time.Now().Add(wait)
 	// The cluster allows for slow clocks, so its waits are 0.2 % longer.
-	deadline := deadlineIn(wait + wait/256 + h.callTimeout())
+	return h.obtainBy(ctx, lease, wait, deadlineIn(wait+wait/256+h.callTimeout()))
+}
+
+// obtainBy is [hold.obtain] with a deadline for its retries.
+func (h *hold) obtainBy(ctx context.Context, lease *Lease, wait time.Duration, deadline *time.Time) error {
+	waitEnd := time.Now().Add(wait)
 	for hadEffect := false; ; wait = time.Until(waitEnd) {
 		request := &pb.AcquireRequest{
 			Resource:  lease.resource,

@@ -53,7 +53,7 @@ func (c *Client) call(ctx context.Context, options callOptions, send sendFunc) (
 	}
 	a := c.newAttempts(options)
 	initial, failingSince := a.backoff, time.Now()
-	for ctx.Err() == nil {
+	for isFirst := true; ctx.Err() == nil; isFirst = false {
 		started := time.Now()
 		result, err := a.next(ctx, send)
 		if err == nil {
@@ -70,6 +70,8 @@ func (c *Client) call(ctx context.Context, options callOptions, send sendFunc) (
 		if options.waits && time.Since(started) > 4*(probeInterval+a.backoff.timeout) {
 			// Probes have succeeded since the last failure, so this is a new outage.
 			a.backoff, failingSince = initial, time.Now()
+		} else if options.waits && isFirst {
+			failingSince = time.Now() // The time in the queue was no outage: healthy nodes also recall waiters.
 		}
 		if !options.outage.record(failure) && time.Since(failingSince) >= warnAfter {
 			c.log.keepsFailing(failure)

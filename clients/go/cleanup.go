@@ -120,7 +120,7 @@ func (q *cleanup) send(ctx context.Context, a *attempts, job *cleanupJob) error 
 	case *pb.ReleaseResponse:
 		ended = result.GetEnded()
 	}
-	if err != nil && isTemporary(err) {
+	if err != nil && isTemporaryStatus(err) {
 		return err
 	}
 	q.mu.Lock()

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
@@ -36,7 +37,8 @@ type Client struct {
 	credentials  *ownedCredentials
 	events       *eventQueue // nil without a listener
 	log          *logger
-	inBubble     bool // the client belongs to a bubble of testing/synctest
+	slotWatches  atomic.Int64 // how many are open
+	inBubble     bool         // the client belongs to a bubble of testing/synctest
 
 	mu      sync.Mutex      // orders the start of an operation and Close
 	open    context.Context // ends with Close

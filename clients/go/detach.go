@@ -3,12 +3,6 @@ package fencepost
 import (
 	"context"
 	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
-	pb "fencepost.invalid/fencepost/fencepostv1"
 )
 
 // Detach ends the lease, but keeps the resource locked for keep: 100 ms to 24 h. It returns a ticket,
@@ -59,7 +53,6 @@ func (l *Lease) beginDetach(keep time.Duration) error {
 
 func (l *Lease) renewForTicket(ctx context.Context, t ticket, keep time.Duration) error {
 	c := l.client
-	request := &pb.RenewRequest{Items: []*pb.RenewItem{{Resource: t.Resource, Holder: t.Holder, Token: t.Token, TtlMs: toMillis(keep)}}}
 	// The lease runs out meanwhile, so the attempts are as short as for other renewals, and pass a burst of requests.
 	options := callOptions{
 		method:         "Renew",
@@ -68,19 +61,11 @@ func (l *Lease) renewForTicket(ctx context.Context, t ticket, keep time.Duration
 		callLimit:      c.cleanup.callLimit,
 		followsAcquire: true,
 	}
-	result, _, err := c.callWithTicket(ctx, t, options, func(ctx context.Context, conn *connection, option grpc.CallOption) (response, error) {
-		return conn.Renew(ctx, request, option)
-	})
-	if err != nil {
-		return err
+	outcome, err := c.sendTicketRenewal(ctx, t, keep, options)
+	if err == nil && outcome.GetRenewed() == nil {
+		return l.lossError(endReason(outcome.GetEnded()))
 	}
-	switch outcomes := result.(*pb.RenewResponse).Outcomes; {
-	case len(outcomes) != 1:
-		return &CallError{"Renew", status.Newf(codes.Internal, "the response has %d outcomes for one lease", len(outcomes)), true}
-	case outcomes[0].GetRenewed() == nil:
-		return l.lossError(endReason(outcomes[0].GetEnded()))
-	}
-	return nil
+	return err
 }
 
 // forgoRelease gives the lease a cleanup that is already done, so that nothing can release its grant.

@@ -1,9 +1,11 @@
 package fencepost
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
 
@@ -18,6 +20,29 @@ var (
 	// ErrClosed means that [Client.Close] was called.
 	ErrClosed = errorf("fencepost: client closed")
 )
+
+// IsTemporary reports whether running the same job again later can succeed. It also looks into
+// wrapped errors, and into a [NestedError].
+//
+// It is true for an outage, a timeout (also [context.DeadlineExceeded]), an overload, a quota,
+// [ErrNotAcquired] and [ErrLost]. It is false for an invalid argument, a denied call, a closed client,
+// a refused ticket, conflicting clusters, nodes that are too old, a cancellation, and all other errors.
+func IsTemporary(err error) bool {
+	var nested *NestedError
+	var failure *CallError
+	switch {
+	case errors.Is(err, ErrClosed): // Close also causes a loss.
+		return false
+	case errors.Is(err, ErrNotAcquired), errors.Is(err, ErrLost), errors.Is(err, context.DeadlineExceeded):
+		return true
+	case errors.As(err, &nested):
+		return IsTemporary(nested.Err)
+	case errors.As(err, &failure):
+		// With Aborted, the request or its grant has ended before the work began.
+		return failure.status.Code() == codes.Aborted || isTemporaryStatus(failure) && !isUnknownMethod(failure)
+	}
+	return false
+}
 
 // errorf is [fmt.Errorf] for errors that reach the caller. Encoders such as encoding/json write
 // their message instead of an empty object.
@@ -40,8 +65,8 @@ func (e *textError) Unwrap() error {
 // InvalidError reports a bad argument or setting. Nothing was sent.
 type InvalidError struct {
 	// Field is "resource", "resources", "slots", "work", "options", "ttl", "wait", "atLeast", "atMost",
-	// "timeout", "keep", "lease", "ticket", "clock", "fence", "token", "issuer", a field of [Config], or an
-	// environment variable.
+	// "timeout", "owner", "keep", "lease", "ticket", "clock", "fence", "token", "issuer", a field of [Config],
+	// or an environment variable.
 	Field  string
 	Reason string
 }
@@ -74,8 +99,8 @@ func (e *CallError) GRPCStatus() *status.Status { return e.status }
 
 // CanHaveHadEffect reports whether the cluster may have granted or queued the request. The client
 // then withdraws it in the background, and the resource can seem busy until that succeeds.
-// After [Client.Admit], it reports whether the mark may have risen, and after [Client.ReleaseTicket],
-// whether the lock may be released.
+// After [Client.Admit], it reports whether the mark may have risen, and after [Client.ReleaseTicket] or
+// [Client.RenewTicket], whether the lock may be released or renewed.
 func (e *CallError) CanHaveHadEffect() bool { return e.effect }
 
 // A TicketReason says why a ticket was refused. Later releases may add reasons.

@@ -191,6 +191,32 @@ func ExampleClient_ReleaseTicket() {
 	// Output: released: true
 }
 
+func ExampleClient_TicketOf() {
+	cluster := fenceposttest.NewIsolatedCluster()
+	defer cluster.Close()
+	ctx, sender, other := context.Background(), cluster.Client(), cluster.Client()
+
+	err := sender.Hold(ctx, "datasets/7", func(ctx context.Context, lease *fencepost.Lease) error {
+		_, err := lease.Detach(ctx, 10*time.Minute)
+		return err
+	}, fencepost.WithOwner("job-42"))
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	ticket, err := other.TicketOf(ctx, "datasets/7", "job-42")
+	if err != nil || ticket == "" {
+		log.Fatal("found no lock of the job: ", err)
+	}
+	fmt.Println(other.RenewTicket(ctx, ticket))
+	fmt.Println(other.ReleaseTicket(ctx, ticket))
+	fmt.Println(other.RenewTicket(ctx, ticket))
+	// Output:
+	// <nil>
+	// true <nil>
+	// fencepost: ticket refused: "datasets/7" (released); this does not mean that the work is done
+}
+
 func ExampleWithAtLeast() {
 	cluster := fenceposttest.NewIsolatedCluster()
 	defer cluster.Close()

@@ -51,10 +51,13 @@ func checkAll(leases []*Lease) error {
 	return nil
 }
 
-// HoldAll is [Client.Hold] for 1 to 64 resources. It ignores duplicates, and acquires the locks in
+// HoldAll is [Client.Hold] for 1 to 64 resources. It ignores duplicates, and waits for the locks in
 // sorted order, so that two calls cannot deadlock. They share one wait, during which the earlier
 // locks are held. If one is not acquired, or is lost before the work starts, HoldAll releases the
 // others and returns [ErrNotAcquired].
+//
+// With a wait, it tries all other locks at once when it has the first. If one is busy, it releases
+// those after it before it waits.
 //
 // The loss of any lease cancels the context of work. The others are renewed until work returns.
 func (c *Client) HoldAll(ctx context.Context, resources []string, work func(context.Context, *Group) error, options ...Option) error {
@@ -64,18 +67,11 @@ func (c *Client) HoldAll(ctx context.Context, resources []string, work func(cont
 	if err := cmp.Or(checkResources(resources), h.apply(options), checkWork(work)); err != nil {
 		return err
 	}
-	return h.run(ctx, resources[0], func(inner context.Context) (err error) {
+	return h.run(ctx, resources[0], func(inner context.Context) error {
 		inner, cancel := context.WithCancel(inner)
 		defer cancel()
 		defer context.AfterFunc(h.held, cancel)()
-		waitEnd := time.Now().Add(h.wait)
-		for _, resource := range resources {
-			h.awaited = resource
-			if err = h.acquire(inner, resource, max(time.Until(waitEnd), 0)); err != nil {
-				break
-			}
-			h.reportOutcome(nil)
-		}
+		err := h.acquireAll(inner, resources)
 		return cmp.Or(h.checkAcquired(ctx), err)
 	}, func() error { return work(h.held, &Group{h.leases}) })
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,7 +55,13 @@ func TestBadGroupSendsNothing(t *testing.T) {
 }
 
 func TestGroupIsSortedByBytesAndSharesOneWait(t *testing.T) {
-	simulate(t, on("Acquire", func(e *exchange) { e.delay(300 * ms) }), func(f *fake) {
+	simulate(t, on("Acquire", func(e *exchange) {
+		if e.number == 2 || e.number == 3 { // These tries come in any order.
+			e.refuse()
+		} else {
+			e.delay(300 * ms)
+		}
+	}), func(f *fake) {
 		resources := []string{"🔒", "\uff5e", "a", "🔒"}
 		f.wantError(f.HoldAll(f.Context(), resources, func(_ context.Context, group *Group) error {
 			equal(f, group.Lease("\uff5e"), group.Leases()[1])
@@ -62,8 +69,8 @@ func TestGroupIsSortedByBytesAndSharesOneWait(t *testing.T) {
 			return group.Check()
 		}, WithWait(500*ms)), nil)
 		equal(f, resources[0], "🔒")
-		equal(f, f.resources("Acquire"), "a \uff5e 🔒")
-		for i, want := range []uint64{500, 200, 0} {
+		equal(f, strings.HasSuffix(f.resources("Acquire"), " \uff5e 🔒"), true)
+		for i, want := range []uint64{500, 0, 0, 200, 0} {
 			equal(f, f.calls("Acquire")[i].acquire().WaitMs, want)
 		}
 		equal(f, len(f.calls("Release")), 3)

@@ -71,7 +71,21 @@ type hold struct {
 }
 
 func (c *Client) newHold() *hold {
-	return &hold{holdOptions: holdOptions{ttl: defaultTTL}, client: c, holder: c.newHolder()}
+	return &hold{holdOptions: holdOptions{ttl: defaultTTL}, client: c, holder: newHolder(c.holderPrefix)}
+}
+
+// apply validates the options, and names the hold after its owner.
+func (h *hold) apply(options []Option) error {
+	if err := h.holdOptions.apply(options); err != nil || h.ownerName == nil {
+		return err
+	}
+	h.holder = newHolder(*h.ownerName + ":")
+	return checkOwner(*h.ownerName)
+}
+
+// forConcurrentRequest returns a hold with which another goroutine can obtain a lease for h.
+func (h *hold) forConcurrentRequest() *hold {
+	return &hold{holdOptions: holdOptions{timeout: h.timeout}, client: h.client, holder: h.holder, held: h.held}
 }
 
 func (h *hold) callTimeout() time.Duration { return cmp.Or(h.timeout, h.client.timeout) }

@@ -17,8 +17,8 @@ const restartPause = 250 * time.Millisecond
 
 // CurrentHolder is a value of [Client.Holders]. It is zero while the resource is free.
 type CurrentHolder struct {
-	// Holder is [Config.Holder], then ":" and a random end. A cluster with access control puts the
-	// name of the caller and "/" before it.
+	// Holder is [Config.Holder] or the owner, then ":" and a random end. A cluster with access control
+	// puts the name of the caller and "/" before it.
 	Holder string `json:"holder"`
 	Token  int64  `json:"token,string"`
 }
@@ -69,7 +69,7 @@ func (f *follower) run(ctx context.Context) error {
 	for {
 		options := callOptions{deadline: deadlineIn(c.timeout)}
 		if f.cursor != nil {
-			options = callOptions{retry: isTemporary}
+			options = callOptions{retry: isTemporaryStatus}
 		}
 		state, err := c.inspect(ctx, f.resource, options)
 		if err != nil {
@@ -79,7 +79,7 @@ func (f *follower) run(ctx context.Context) error {
 		f.cursor = &pb.Cursor{ClusterId: state.Header.ClusterId, Index: state.Header.AppliedIndex}
 		f.publish()
 
-		options = callOptions{method: "Watch", waits: true, timeout: urgentTimeout, retry: isTemporary, callLimit: c.callLimit}
+		options = callOptions{method: "Watch", waits: true, timeout: urgentTimeout, retry: isTemporaryStatus, callLimit: c.callLimit}
 		if _, err := c.call(ctx, options, f.watch); status.Code(err) != codes.OutOfRange { // HISTORY_LOST
 			return err
 		}
@@ -105,21 +105,26 @@ func (f *follower) watch(ctx context.Context, conn *connection) (response, error
 func (f *follower) apply(message *pb.WatchResponse) {
 	for _, event := range message.Events {
 		token := event.Token.GetValue()
-		switch event.Kind {
-		case pb.WatchEventKind_WATCH_EVENT_KIND_GRANTED:
+		if event.Kind == pb.WatchEventKind_WATCH_EVENT_KIND_GRANTED {
 			f.client.cluster.observeToken(token)
 			f.current = CurrentHolder{event.Holder, int64(token)}
-		case pb.WatchEventKind_WATCH_EVENT_KIND_RELEASED, pb.WatchEventKind_WATCH_EVENT_KIND_EXPIRED,
-			pb.WatchEventKind_WATCH_EVENT_KIND_REVOKED, pb.WatchEventKind_WATCH_EVENT_KIND_SUPERSEDED:
-			if f.current.Token == int64(token) {
-				f.current = CurrentHolder{}
-			}
+		} else if endsGrant(event) && f.current.Token == int64(token) {
+			f.current = CurrentHolder{}
 		}
 	}
 	if message.Cursor != nil {
 		f.cursor = message.Cursor
 	}
 	f.publish()
+}
+
+func endsGrant(event *pb.WatchEvent) bool {
+	switch event.Kind {
+	case pb.WatchEventKind_WATCH_EVENT_KIND_RELEASED, pb.WatchEventKind_WATCH_EVENT_KIND_EXPIRED,
+		pb.WatchEventKind_WATCH_EVENT_KIND_REVOKED, pb.WatchEventKind_WATCH_EVENT_KIND_SUPERSEDED:
+		return true
+	}
+	return false
 }
 
 // publish replaces a value that the loop has not taken yet.

@@ -203,7 +203,7 @@ func (m *members) check(n *node) {
 		if current := m.router.current.Load(); current != nil && m.router.isOutdated(current) {
 			m.router.current.CompareAndSwap(current, n)
 		}
-	} else if !isTemporary(err) && n.isApproved.Swap(false) {
+	} else if !isTemporaryStatus(err) && n.isApproved.Swap(false) {
 		m.router.failed(n, 1)
 	}
 }

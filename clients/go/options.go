@@ -20,6 +20,7 @@ type holdOptions struct {
 	ttl, wait       time.Duration
 	atLeast, atMost time.Duration
 	timeout         time.Duration // 0 means that of the client
+	ownerName       *string       // nil without WithOwner
 	hasTTL          bool
 	election        bool
 	resumes         bool
@@ -49,6 +50,11 @@ func WithAtMost(atMost time.Duration) Option { return func(o *holdOptions) { o.a
 // a wait of 1 s and a timeout of 1 s fails within 3 s.
 func WithTimeout(timeout time.Duration) Option { return func(o *holdOptions) { o.timeout = timeout } }
 
+// WithOwner names the owner of the hold, such as the id of a job, so that [Client.TicketOf] finds its
+// lock. It replaces [Config.Holder], and has 1 to 44 characters and no slash. Two holds with one owner
+// still exclude each other.
+func WithOwner(owner string) Option { return func(o *holdOptions) { o.ownerName = &owner } }
+
 func (o *holdOptions) apply(options []Option) error {
 	for _, option := range options {
 		if option == nil {
@@ -65,6 +71,8 @@ func (o *holdOptions) apply(options []Option) error {
 		return invalid("wait", "Lead waits without a limit; use Hold")
 	case o.wait != 0 && o.resumes:
 		return invalid("wait", "a ticket is resumed without a wait")
+	case o.ownerName != nil && o.resumes:
+		return invalid("owner", "a resumed lock keeps the owner of its ticket")
 	case o.timeout < 0 || o.timeout > maxTimeout:
 		return invalid("timeout", "must be 0 to 24h, not %v", o.timeout)
 	case o.atLeast != 0 && (o.atLeast < minTTL || o.atLeast > maxTTL):

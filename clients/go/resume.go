@@ -19,8 +19,9 @@ var statusNoTickets = status.New(codes.Unimplemented, "the cluster cannot resume
 // most one runs its work. Its lease has a higher token, and waiters keep their positions. The others
 // return a [TicketRefusedError], as does a call for a ticket that has expired or was released.
 //
-// The options of the sender do not apply, and [WithWait] is refused. So is a ticket that is damaged or
-// from another issuer. With access control, the sender and the receiver must be the same caller.
+// The lock keeps its owner, but no other option of the sender. [WithWait] and [WithOwner] are refused.
+// So is a ticket that is damaged or from another issuer. With access control, the sender and the
+// receiver must be the same caller.
 //
 // If ctx ends, or after a [CallError] that can have had an effect, the ticket may be used up. The client
 // then releases the lock.

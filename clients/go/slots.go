@@ -64,11 +64,12 @@ func checkSemaphore(resource string, slots int) error {
 // of it, one for each. The others are its spare slots.
 type slotSearch struct {
 	*hold
-	name    string
-	slots   int
-	waitEnd time.Time
-	warned  bool
-	turn    *queueTurn // nil until the caller queues
+	name     string
+	slots    int
+	waitEnd  time.Time
+	warned   bool
+	turn     *queueTurn // nil until the caller queues
+	listedAt *pb.Cursor // of the first page of the last List
 }
 
 // A queueTurn is a request for the queue lock, which runs beside the search.
@@ -114,11 +115,27 @@ func (s *slotSearch) find(ctx context.Context) error {
 	} else if s.turn.err != nil {
 		return s.turn.err
 	}
+	return s.waitAsFirst(ctx)
+}
+
+// waitAsFirst takes the first slot that becomes free. The caller has the queue lock.
+func (s *slotSearch) waitAsFirst(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var watch *slotWatch
 	for {
 		if err := s.look(ctx, 0); time.Until(s.waitEnd) <= 0 || !errors.Is(err, ErrNotAcquired) {
 			return err
 		}
-		sleep(ctx, min(listInterval, time.Until(s.waitEnd)))
+		if watch == nil {
+			watch = newSlotWatch(s.slotsExcept(nil))
+			go watch.run(ctx, s.client, s.prefix(), s.listedAt)
+		}
+		if slot := watch.next(ctx, s.waitEnd); slot != "" {
+			if err := s.acquire(ctx, slot, 0); !errors.Is(err, ErrNotAcquired) {
+				return err
+			}
+		}
 	}
 }
 
@@ -200,15 +217,20 @@ func (s *slotSearch) spare(ctx context.Context, ahead int) (free []string, other
 			s.client.log.warn("another client uses more slots, and the largest number is the limit", "held", s.slot(n), "slots", s.slots)
 		}
 	}
-	for n := range s.slots {
-		if !held[s.slot(n)] {
-			free = append(free, s.slot(n))
-		}
-	}
+	free = s.slotsExcept(held)
 	if isFirst := s.turn != nil && await(ctx, s.turn.done, 0) && s.turn.err == nil; isFirst || !held[s.queue()] {
 		return free, false, nil
 	}
 	return free[min(max(ahead, 1), len(free)):], true, nil
+}
+
+func (s *slotSearch) slotsExcept(held map[string]bool) (slots []string) {
+	for n := range s.slots {
+		if !held[s.slot(n)] {
+			slots = append(slots, s.slot(n))
+		}
+	}
+	return slots
 }
 
 // countAhead counts the holder of the queue lock, and the waiters before this caller.
@@ -238,6 +260,9 @@ func (s *slotSearch) list(ctx context.Context) (map[string]bool, error) {
 			return nil, err
 		}
 		page := result.(*pb.ListResponse)
+		if request.PageToken == "" {
+			s.listedAt = &pb.Cursor{ClusterId: page.Header.ClusterId, Index: page.Header.AppliedIndex}
+		}
 		for _, grant := range page.Grants {
 			held[grant.Resource] = true
 		}
@@ -250,7 +275,7 @@ func (s *slotSearch) list(ctx context.Context) (map[string]bool, error) {
 func (s *slotSearch) joinQueue(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	turn := &queueTurn{
-		hold:   &hold{holdOptions: holdOptions{timeout: s.timeout}, client: s.client, holder: s.holder, held: s.held},
+		hold:   s.forConcurrentRequest(),
 		lease:  s.newLease(s.queue(), queueTTL, func(error) {}),
 		cancel: cancel,
 		done:   make(chan struct{}),

@@ -48,8 +48,8 @@ func isUnknownMethod(err error) bool {
 	return status.Code(err) == codes.Unimplemented && errorInfo(err) == nil
 }
 
-// isTemporary reports whether a caller without a deadline should try again after err.
-func isTemporary(err error) bool {
+// isTemporaryStatus reports whether a caller without a deadline should try again after err.
+func isTemporaryStatus(err error) bool {
 	return isRetryable(err) || status.Code(err) == codes.ResourceExhausted
 }
 

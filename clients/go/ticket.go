@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -92,6 +93,43 @@ func (c *Client) ReleaseTicket(ctx context.Context, ticket string) (released boo
 		return err
 	})
 	return released, err
+}
+
+// RenewTicket keeps a ticket valid for the keep of its [Lease.Detach], counted from now. The ticket
+// does not change, so the call is safe to repeat. If the ticket has ended, it returns a
+// [TicketRefusedError].
+//
+// It tries for [Config.Timeout]. A failure or a cancellation never releases the lock.
+func (c *Client) RenewTicket(ctx context.Context, ticket string) error {
+	t, err := parseTicket(ticket)
+	if err != nil {
+		return err
+	}
+	return c.operate(ctx, func(ctx context.Context) error {
+		options := callOptions{method: "Renew", deadline: deadlineIn(c.timeout), callLimit: c.callLimit}
+		// A new TTL could shorten the lease of a running worker, whose ticket TicketOf has returned.
+		outcome, err := c.sendTicketRenewal(ctx, t, 0, options)
+		if err == nil && outcome.GetRenewed() == nil {
+			return ticketRefusal(t.Resource, outcome.GetEnded().GetHow())
+		}
+		return err
+	})
+}
+
+// sendTicketRenewal renews the grant of a ticket. A TTL of 0 keeps the current one.
+func (c *Client) sendTicketRenewal(ctx context.Context, t ticket, ttl time.Duration, options callOptions) (*pb.RenewOutcome, error) {
+	request := &pb.RenewRequest{Items: []*pb.RenewItem{{Resource: t.Resource, Holder: t.Holder, Token: t.Token, TtlMs: toMillis(ttl)}}}
+	result, _, err := c.callWithTicket(ctx, t, options, func(ctx context.Context, conn *connection, option grpc.CallOption) (response, error) {
+		return conn.Renew(ctx, request, option)
+	})
+	if err != nil {
+		return nil, err
+	}
+	outcomes := result.(*pb.RenewResponse).Outcomes
+	if len(outcomes) != 1 {
+		return nil, &CallError{"Renew", status.Newf(codes.Internal, "the response has %d outcomes for one lease", len(outcomes)), true}
+	}
+	return outcomes[0], nil
 }
 
 // callWithTicket is [Client.call], but sends nothing to another issuer than that of the ticket. It also

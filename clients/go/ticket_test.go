@@ -61,6 +61,7 @@ func TestDamagedOrForeignTicketSendsNothing(t *testing.T) {
 			wantInvalid(f, f.Resume(f.Context(), ticket, f.mustNotRun), "ticket")
 			_, err := f.ReleaseTicket(f.Context(), ticket)
 			wantInvalid(f, err, "ticket")
+			wantInvalid(f, f.RenewTicket(f.Context(), ticket), "ticket")
 		}
 		wantInvalid(f, f.Resume(f.Context(), testTicket, f.mustNotRun, WithWait(time.Second)), "wait")
 		wantInvalid(f, f.Resume(f.Context(), testTicket, nil), "work")
@@ -235,5 +236,23 @@ func TestDuplicatesWithOneHolderNameAreNotNested(t *testing.T) {
 		first, _ := f.ResumeLock(f.Context(), testTicket)
 		f.ResumeLock(f.Context(), strings.Replace(testTicket, `"r"`, `"s"`, 1))
 		f.wantText(f.Hold(first.Context(), "s", f.mustNotRun), "another hold of this client has s")
+	})
+}
+
+func TestRenewalOfATicketKeepsItsTTLAndNeverReleases(t *testing.T) {
+	simulate(t, on("Renew", func(e *exchange) {
+		equal(t, e.request.(*pb.RenewRequest).Items[0].TtlMs, 0)
+		if e.number == 2 {
+			e.response = renewalEnded(pb.EndedHow_ENDED_HOW_SUPERSEDED)
+		} else if e.number > 2 {
+			e.hang()
+		}
+	}), func(f *fake) {
+		f.wantError(f.RenewTicket(f.Context(), testTicket), nil)
+		f.wantRefusal(f.RenewTicket(f.Context(), testTicket), TicketUsed)
+		equal(f, IsTemporary(f.RenewTicket(f.Context(), testTicket)), true)
+		equal(f, f.elapsed(), 10*time.Second)
+		f.Close()
+		equal(f, f.resources("Release"), "")
 	})
 }

@@ -23,6 +23,7 @@ import (
 type command struct {
 	Op, ID, Resource, Prefix string
 	Ticket                   string
+	Owner                    *string
 	Resources                []string
 	Count, Holders, Slots    int
 	Shared                   bool
@@ -49,6 +50,9 @@ func (c command) options() []fencepost.Option {
 	if c.TTL != nil {
 		options = append(options, fencepost.WithTTL(c.TTL.duration()))
 	}
+	if c.Owner != nil {
+		options = append(options, fencepost.WithOwner(*c.Owner))
+	}
 	return options
 }
 
@@ -66,7 +70,14 @@ func (c command) emit(event string, f fields) {
 }
 
 func (c command) fail(err error) {
-	f := fields{"kind": "failed", "message": err.Error(), "effect": false}
+	f := fields{"message": err.Error(), "temporary": fencepost.IsTemporary(err)}
+	var refusal *fencepost.TicketRefusedError
+	if errors.As(err, &refusal) {
+		f["reason"] = refusal.Reason
+		c.emit("refused", f)
+		return
+	}
+	f["kind"], f["effect"] = "failed", false
 	var invalid *fencepost.InvalidError
 	var call *fencepost.CallError
 	if errors.As(err, &invalid) {
@@ -116,16 +127,13 @@ func (j *job) run(client *fencepost.Client) {
 	case "follow":
 		err = j.follow(client)
 	}
-	var refusal *fencepost.TicketRefusedError
 	switch {
 	case errors.Is(err, context.Canceled):
 		j.emit("cancelled", fields{})
 	case err == nil || len(j.leases) >= max(j.Count, 1):
 		j.emit("released", fields{"lost": errors.Is(err, fencepost.ErrLost)})
 	case errors.Is(err, fencepost.ErrNotAcquired) && j.Op != "hold_many":
-		j.emit("not_acquired", fields{"message": err.Error()})
-	case errors.As(err, &refusal):
-		j.emit("refused", fields{"reason": refusal.Reason, "message": err.Error()})
+		j.emit("not_acquired", fields{"message": err.Error(), "temporary": fencepost.IsTemporary(err)})
 	default:
 		j.fail(err)
 	}
@@ -229,6 +237,19 @@ func (j *job) detach(keep millis) {
 func (c command) releaseTicket(client *fencepost.Client) {
 	ok, err := client.ReleaseTicket(context.Background(), c.Ticket)
 	c.reply("ticket_released", fields{"ok": ok}, err)
+}
+
+func (c command) renewTicket(client *fencepost.Client) {
+	c.reply("ticket_renewed", fields{}, client.RenewTicket(context.Background(), c.Ticket))
+}
+
+func (c command) ticketOf(client *fencepost.Client) {
+	ticket, err := client.TicketOf(context.Background(), c.Resource, *c.Owner)
+	f := fields{"ticket": nil}
+	if ticket != "" {
+		f["ticket"] = ticket
+	}
+	c.reply("ticket_found", f, err)
 }
 
 // reply emits the event, or the error if there is one.
@@ -353,6 +374,10 @@ func main() {
 			go jobs[c.ID].detach(c.Keep)
 		case "release_ticket":
 			go c.releaseTicket(client)
+		case "renew_ticket":
+			go c.renewTicket(client)
+		case "ticket_of":
+			go c.ticketOf(client)
 		case "move_at_most":
 			c.reply("moved", fields{}, jobs[c.ID].firstLease().MoveAtMost(c.AtMost.duration()))
 		case "release":

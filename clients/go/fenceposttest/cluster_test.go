@@ -95,3 +95,17 @@ func TestDeprecatedClusterKeepsItsIssuer(t *testing.T) {
 		t.Errorf("got the issuer %s", handle.Issuer())
 	}
 }
+
+func TestFirstWaiterGetsAFreedSlotImmediately(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster, start := fenceposttest.NewIsolatedCluster(), time.Now()
+		defer cluster.Close()
+		cluster.Occupy("s/slots/0")
+		const freedAt = 1234 * time.Millisecond
+		time.AfterFunc(freedAt, func() { cluster.Revoke("s/slots/0") })
+		err := cluster.Client().HoldSlot(t.Context(), "s", 1, func(context.Context, *fencepost.Lease) error { return nil }, fencepost.WithWait(time.Minute))
+		if err != nil || time.Since(start) != freedAt {
+			t.Errorf("got %v after %v", err, time.Since(start))
+		}
+	})
+}

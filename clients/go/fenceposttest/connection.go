@@ -20,6 +20,7 @@ func (c connection) Invoke(ctx context.Context, method string, request, reply an
 	if c.isDown.Load() {
 		return errUnavailable
 	}
+	index := c.endCount.Load() // If it were read after a List, a watch could miss a release.
 	var result proto.Message
 	switch request := request.(type) {
 	case *pb.StatusRequest:
@@ -44,7 +45,7 @@ func (c connection) Invoke(ctx context.Context, method string, request, reply an
 	if err != nil {
 		return err
 	}
-	message, header := result.ProtoReflect(), &pb.ResponseHeader{ClusterId: "memory", Issuer: c.name}
+	message, header := result.ProtoReflect(), &pb.ResponseHeader{ClusterId: "memory", Issuer: c.name, AppliedIndex: index}
 	message.Set(message.Descriptor().Fields().ByName("header"), protoreflect.ValueOfMessage(header.ProtoReflect()))
 	proto.Merge(reply.(proto.Message), result)
 	return nil
@@ -55,17 +56,20 @@ func (c connection) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string,
 }
 
 // A watch reports the current holder, first immediately and then after each change. It keeps no
-// history, because a follower needs only the latest state.
+// history, because a follower needs only the latest state. A watch of a prefix reports only
+// which resources have become free, for the first waiter of a semaphore.
 type watch struct {
 	grpc.ClientStream // nil: the client calls only the methods below
 	ctx               context.Context
 	issuer            *issuer
-	resource          string
+	resource, prefix  string
+	index             uint64
 	changed           <-chan struct{}
 }
 
-func (w *watch) SendMsg(request any) error {
-	w.resource = request.(*pb.WatchRequest).GetResource()
+func (w *watch) SendMsg(message any) error {
+	request := message.(*pb.WatchRequest)
+	w.resource, w.prefix, w.index = request.GetResource(), request.GetPrefix(), request.After.GetIndex()
 	return nil
 }
 
@@ -83,6 +87,10 @@ func (w *watch) RecvMsg(reply any) error {
 		return errUnavailable
 	}
 	w.changed = w.issuer.nextChange()
+	if w.prefix != "" {
+		reply.(*pb.WatchResponse).Events, w.index = w.issuer.freedSince(w.prefix, w.index)
+		return nil
+	}
 	// For a free resource, this is a grant without a holder and a token.
 	current := w.issuer.inspect(w.resource, "").Grant
 	event := &pb.WatchEvent{Kind: pb.WatchEventKind_WATCH_EVENT_KIND_GRANTED, Holder: current.GetHolder(), Token: current.GetToken()}

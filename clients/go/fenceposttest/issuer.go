@@ -46,7 +46,13 @@ type issuer struct {
 	marks      map[string]uint64 // the guard register
 	lastToken  uint64
 	ended      map[uint64]pb.EndedHow // by token
-	endedOrder []uint64               // its keys, the oldest first
+	endedOrder []endedGrant           // the oldest first
+	endCount   atomic.Uint64          // serves as the log index
+}
+
+type endedGrant struct {
+	resource string
+	token    uint64
 }
 
 var errUnavailable = status.Error(codes.Unavailable, "the test has made the cluster unavailable")
@@ -142,7 +148,7 @@ func (s *issuer) replace(resource string, next *grant, how pb.EndedHow) {
 	if l == nil {
 		l = &lock{}
 	} else {
-		s.end(l.grant, how)
+		s.end(resource, l.grant, how)
 	}
 	if next == nil && len(l.queue) > 0 {
 		next, l.queue = l.queue[0], l.queue[1:]
@@ -159,13 +165,14 @@ func (s *issuer) replace(resource string, next *grant, how pb.EndedHow) {
 	}
 }
 
-func (s *issuer) end(g *grant, how pb.EndedHow) {
+func (s *issuer) end(resource string, g *grant, how pb.EndedHow) {
 	if g.expiry != nil {
 		g.expiry.Stop()
 	}
 	s.ended[g.token] = how
-	if s.endedOrder = append(s.endedOrder, g.token); len(s.endedOrder) > maxEnded {
-		delete(s.ended, s.endedOrder[0])
+	s.endCount.Add(1)
+	if s.endedOrder = append(s.endedOrder, endedGrant{resource, g.token}); len(s.endedOrder) > maxEnded {
+		delete(s.ended, s.endedOrder[0].token)
 		s.endedOrder = s.endedOrder[1:]
 	}
 }
@@ -204,13 +211,15 @@ func (s *issuer) renew(request *pb.RenewRequest) *pb.RenewResponse {
 	defer s.mu.Unlock()
 	result := &pb.RenewResponse{}
 	for _, item := range request.Items {
-		outcome := &pb.RenewOutcome{Outcome: &pb.RenewOutcome_Ended{Ended: &pb.Ended{How: pb.EndedHow_ENDED_HOW_EXPIRED}}}
-		if g := s.find(item.Resource, item.Token); g != nil {
+		outcome := &pb.RenewOutcome{Outcome: &pb.RenewOutcome_Unknown{Unknown: &pb.Unknown{}}}
+		if g := s.find(item.Resource, item.Token); g != nil && g.holder == item.Holder {
 			if item.TtlMs != 0 {
 				g.ttl = millis(item.TtlMs)
 			}
 			s.extend(item.Resource, g)
 			outcome.Outcome = &pb.RenewOutcome_Renewed{Renewed: &pb.Renewed{LeaseMs: uint64(g.ttl.Milliseconds())}}
+		} else if how, found := s.ended[item.Token]; found {
+			outcome.Outcome = &pb.RenewOutcome_Ended{Ended: &pb.Ended{How: how}}
 		}
 		result.Outcomes = append(result.Outcomes, outcome)
 	}
@@ -274,6 +283,20 @@ func (s *issuer) admit(request *pb.AdmitRequest) *pb.AdmitResponse {
 	}
 	s.marks[request.Resource] = request.Token
 	return &pb.AdmitResponse{Outcome: &pb.AdmitResponse_Admitted{Admitted: &pb.Admitted{}}}
+}
+
+// freedSince reports the resources with a prefix that have become free after an index, and still are.
+// It also returns the current index.
+func (s *issuer) freedSince(prefix string, after uint64) (events []*pb.WatchEvent, index uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	index = s.endCount.Load()
+	for _, ended := range s.endedOrder[max(len(s.endedOrder)-int(index-after), 0):] {
+		if strings.HasPrefix(ended.resource, prefix) && s.locks[ended.resource] == nil {
+			events = append(events, &pb.WatchEvent{Kind: pb.WatchEventKind_WATCH_EVENT_KIND_RELEASED, Resource: ended.resource})
+		}
+	}
+	return events, index
 }
 
 // nextChange returns a channel that is closed when any resource changes its holder.
