@@ -103,6 +103,16 @@ def locks(run: Run, cluster: Cluster) -> None:
             _add_round_trips(run, row, column, times_of(history), unit)
 
 
+def several(run: Run, cluster: Cluster) -> None:
+    run.warm_up(cluster, cluster.leader().zone, slots=0)
+    unit = run.lay_out(run.round_trip_ms, run.round_trip_ms)
+    row = "eight free resources in one hold with a wait"
+    # A peer needs 17 round trips for each hold and its release, so enough samples take longer.
+    free = Load(300 * unit, 5 * unit, locks=8, pause_ms=unit, work_ms=unit / 4)
+    for column, history in _with_each_ttl(run, cluster, row, free):
+        _add_round_trips(run, row, column, history.acquire_times(), unit)
+
+
 def slots(run: Run, cluster: Cluster) -> None:
     run.warm_up(cluster, cluster.leader().zone, slots=2)
     unit = run.lay_out(run.round_trip_ms, run.round_trip_ms)

@@ -27,6 +27,8 @@ class Load:
     resources: int = 1
     # The slots of each semaphore, or 0 for locks.
     slots: int = 0
+    # How many locks each hold takes. Their names begin with the holder's resource.
+    locks: int = 1
     # 0 is the client's default.
     ttl_ms: int = 0
     # Both are means. Each time differs by up to half, so that the holders do not fall into step.
@@ -94,6 +96,7 @@ def run(cluster: Cluster, zone: int, load: Load) -> History:
     request = {
         "resources": [f"{prefix}-{holder % load.resources}" for holder in range(load.holders)],
         "slots": load.slots,
+        "locks": load.locks,
         "ttl_ms": load.ttl_ms,
         "pause_ms": load.pause_ms,
         "work_ms": load.work_ms,

@@ -11,6 +11,7 @@ import (
 // An etcdHolder keeps its session for all its locks, so a free lock takes one call.
 type etcdHolder struct {
 	session *concurrency.Session
+	locks   int
 }
 
 func connectEtcd(endpoints []string, r request) (holder, error) {
@@ -22,16 +23,20 @@ func connectEtcd(endpoints []string, r request) (holder, error) {
 		return nil, err
 	}
 	session, err := concurrency.NewSession(client)
-	return etcdHolder{session}, err
+	return etcdHolder{session, r.Locks}, err
 }
 
-func (h etcdHolder) hold(ctx context.Context, resource string, work func()) error {
-	mutex := concurrency.NewMutex(h.session, resource)
-	if err := mutex.Lock(ctx); err != nil {
-		return err
+// hold takes one mutex after the other, because etcd has no recipe that waits for several.
+func (h etcdHolder) hold(ctx context.Context, resource string, work func()) (err error) {
+	for _, name := range lockNames(resource, h.locks) {
+		mutex := concurrency.NewMutex(h.session, name)
+		if err := mutex.Lock(ctx); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, mutex.Unlock(ctx)) }()
 	}
 	work()
-	return mutex.Unlock(ctx)
+	return nil
 }
 
 func (h etcdHolder) Close() error {

@@ -10,6 +10,7 @@ import (
 type fencepostHolder struct {
 	*fencepost.Client
 	slots   int
+	locks   int
 	options []fencepost.Option
 }
 
@@ -19,10 +20,16 @@ func connectFencepost(endpoints []string, r request) (holder, error) {
 		options = append(options, fencepost.WithTTL(duration(r.TTLMs)))
 	}
 	client, err := fencepost.New(fencepost.Config{Endpoints: endpoints})
-	return fencepostHolder{client, r.Slots, options}, err
+	return fencepostHolder{client, r.Slots, r.Locks, options}, err
 }
 
 func (h fencepostHolder) hold(ctx context.Context, resource string, work func()) error {
+	if h.locks > 1 {
+		return h.HoldAll(ctx, lockNames(resource, h.locks), func(_ context.Context, group *fencepost.Group) error {
+			work()
+			return group.Check()
+		}, h.options...)
+	}
 	withLease := func(_ context.Context, lease *fencepost.Lease) error {
 		work()
 		return lease.Check()

@@ -21,6 +21,7 @@ type request struct {
 	// The resource of each holder.
 	Resources  []string
 	Slots      int
+	Locks      int
 	TTLMs      float64 `json:"ttl_ms"`
 	PauseMs    float64 `json:"pause_ms"`
 	WorkMs     float64 `json:"work_ms"`
@@ -101,6 +102,15 @@ func repeat(ctx context.Context, h holder, resource string, r request, start tim
 		holds = append(holds, times)
 	}
 	return holds, nil
+}
+
+// lockNames returns the locks of one hold.
+func lockNames(resource string, count int) []string {
+	names := []string{resource}
+	for i := 1; i < count; i++ {
+		names = append(names, fmt.Sprint(resource, "-", i))
+	}
+	return names
 }
 
 func inParallel(count int, task func(int) error) error {

@@ -13,8 +13,11 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.locks.LockSupport;
+import java.util.stream.IntStream;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.framework.recipes.locks.InterProcessLock;
+import org.apache.curator.framework.recipes.locks.InterProcessMultiLock;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.framework.recipes.locks.InterProcessSemaphoreV2;
 import org.apache.curator.retry.ExponentialBackoffRetry;
@@ -30,13 +33,14 @@ final class CuratorLoad {
   private record Request(
       List<String> resources,
       int slots,
+      int locks,
       @SerializedName("pause_ms") double pauseMs,
       @SerializedName("work_ms") double workMs,
       @SerializedName("duration_ms") double durationMs) {}
 
   private record Hold(String resource, double requested, double granted, double finished) {}
 
-  /** A mutex or a semaphore. Closing the result releases it. */
+  /** Mutexes or a semaphore. Closing the result releases it. */
   private interface Lock {
     AutoCloseable acquire() throws Exception;
   }
@@ -59,7 +63,7 @@ final class CuratorLoad {
     List<Future<CuratorFramework>> connecting = new ArrayList<>();
     for (String resource : request.resources()) {
       String first = resource + "-first-" + connecting.size();
-      connecting.add(THREADS.submit(() -> connect(server, first, request.slots())));
+      connecting.add(THREADS.submit(() -> connect(server, first, request)));
     }
     List<CuratorFramework> clients = results(connecting);
     long start = System.nanoTime();
@@ -71,7 +75,7 @@ final class CuratorLoad {
     return results(running).stream().flatMap(List::stream).toList();
   }
 
-  private static CuratorFramework connect(String server, String firstResource, int slots)
+  private static CuratorFramework connect(String server, String firstResource, Request request)
       throws Exception {
     CuratorFramework client =
         CuratorFrameworkFactory.builder()
@@ -82,15 +86,20 @@ final class CuratorLoad {
             .build();
     client.start();
     client.blockUntilConnected();
-    lock(client, firstResource, slots).acquire().close();
+    lock(client, firstResource, request).acquire().close();
     return client;
   }
 
-  private static Lock lock(CuratorFramework client, String resource, int slots) {
-    if (slots > 0) {
-      return new InterProcessSemaphoreV2(client, "/" + resource, slots)::acquire;
+  private static Lock lock(CuratorFramework client, String resource, Request request) {
+    if (request.slots() > 0) {
+      return new InterProcessSemaphoreV2(client, "/" + resource, request.slots())::acquire;
     }
-    var mutex = new InterProcessMutex(client, "/" + resource);
+    List<String> paths =
+        IntStream.range(0, request.locks()).mapToObj(i -> "/" + resource + "-" + i).toList();
+    InterProcessLock mutex =
+        paths.size() > 1
+            ? new InterProcessMultiLock(client, paths)
+            : new InterProcessMutex(client, paths.get(0));
     return () -> {
       mutex.acquire();
       return mutex::release;
@@ -99,7 +108,7 @@ final class CuratorLoad {
 
   private static List<Hold> repeat(
       CuratorFramework client, String resource, Request request, long start) throws Exception {
-    Lock lock = lock(client, resource, request.slots());
+    Lock lock = lock(client, resource, request);
     List<Hold> holds = new ArrayList<>();
     while (millisSince(start) < request.durationMs()) {
       sleepAbout(request.pauseMs());
