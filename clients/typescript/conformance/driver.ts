@@ -6,6 +6,7 @@ import {
   CallFailedError,
   Client,
   ClientClosedError,
+  FencepostError,
   InvalidArgumentError,
   LeaseLostError,
   NotAcquiredError,
@@ -29,6 +30,7 @@ interface Command {
   timeout_ms?: number;
   keep_ms: number;
   ticket: string;
+  owner?: string;
   count: number;
   holders: number;
   duration_ms: number;
@@ -61,11 +63,12 @@ function chooseListener(): Listener | undefined {
 }
 
 const nameOf = ({ resource, token }: Lease) => ({ resource, token: String(token) });
-const timesOf = (command: Command) => ({
+const optionsOf = (command: Command) => ({
   ttlMs: command.ttl_ms,
   atLeastMs: command.at_least_ms,
   atMostMs: command.at_most_ms,
   timeoutMs: command.timeout_ms,
+  ...(command.owner !== undefined && { owner: command.owner }),
 });
 
 /** Keeps the leases of one command until `release` or `cancel`. */
@@ -124,7 +127,7 @@ class Block {
 function hold(command: Command): Promise<void> {
   const { op, id, resource, slots, wait_ms: waitMs } = command;
   const block = new Block(id);
-  const options = { ...timesOf(command), signal: block.cancellation.signal };
+  const options = { ...optionsOf(command), signal: block.cancellation.signal };
   const work = (lease: Lease) => {
     emit("held", id, { ...nameOf(lease), holder: lease.holder, headers: lease.headers() });
     return block.keep(lease);
@@ -142,7 +145,7 @@ function holdAll(command: Command): Promise<void> {
     emit("held_all", id, { leases: group.leases.map(nameOf) });
     return block.keep(group);
   };
-  const options = { ...timesOf(command), waitMs, signal: block.cancellation.signal };
+  const options = { ...optionsOf(command), waitMs, signal: block.cancellation.signal };
   return block.finish([client.holdAll(resources, options, work)]);
 }
 
@@ -194,6 +197,11 @@ async function run(command: Command): Promise<void> {
       return emit("detached", id, { ticket: await block!.detach(command.keep_ms) });
     case "release_ticket":
       return emit("ticket_released", id, { ok: await client.releaseTicket(command.ticket) });
+    case "renew_ticket":
+      await client.renewTicket(command.ticket);
+      return emit("ticket_renewed", id);
+    case "ticket_of":
+      return emit("ticket_found", id, { ticket: (await client.ticketOf(command.resource, command.owner!)) ?? null });
     case "move_at_most":
       client.moveAtMost(block!.leases[0]!, command.at_most_ms!);
       return emit("moved", id);
@@ -234,16 +242,16 @@ async function run(command: Command): Promise<void> {
 }
 
 function report({ op, id }: Command, error: Error): void {
-  const { message } = error;
-  if (error instanceof NotAcquiredError && ["hold", "hold_slot", "hold_all"].includes(op))
-    emit("not_acquired", id, { message });
-  else if (error instanceof TicketRefusedError) emit("refused", id, { reason: error.reason });
-  else if (error instanceof LeaseLostError) emit("error", id, { kind: "lost", message });
-  else if (error instanceof InvalidArgumentError) emit("error", id, { kind: "invalid", message, field: error.field });
-  else if (error instanceof ClientClosedError) emit("error", id, { kind: "closed", message });
+  const temporary = error instanceof FencepostError && error.isTemporary;
+  const fail = (event: string, fields = {}) => emit(event, id, { message: error.message, temporary, ...fields });
+  if (error instanceof NotAcquiredError && ["hold", "hold_slot", "hold_all"].includes(op)) fail("not_acquired");
+  else if (error instanceof TicketRefusedError) emit("refused", id, { reason: error.reason, temporary });
+  else if (error instanceof LeaseLostError) fail("error", { kind: "lost" });
+  else if (error instanceof InvalidArgumentError) fail("error", { kind: "invalid", field: error.field });
+  else if (error instanceof ClientClosedError) fail("error", { kind: "closed" });
   else if (error instanceof CallFailedError)
-    emit("error", id, { kind: "failed", message, code: error.code, effect: error.canHaveHadEffect });
-  else emit("error", id, { kind: "failed", message, effect: true });
+    fail("error", { kind: "failed", code: error.code, effect: error.canHaveHadEffect });
+  else fail("error", { kind: "failed", effect: true });
 }
 
 createInterface({ input: process.stdin })

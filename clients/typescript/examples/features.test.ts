@@ -95,6 +95,21 @@ test("release a ticket", async () => {
   assert.equal((await client.inspect("datasets/7")).grant, undefined);
 });
 
+test("find and renew the ticket of an owner", async () => {
+  await client.hold("datasets/7", { owner: "job-42" }, (lease) => client.detach(lease, 600_000));
+
+  // In a process that knows only the job's id:
+  const ticket = await client.ticketOf("datasets/7", "job-42");
+  assert.ok(ticket);
+  await client.renewTicket(ticket); // It is valid for another 10 minutes.
+});
+
+test("temporary error", async () => {
+  cluster.occupy("reports");
+  await assert.rejects(client.acquire("reports"), { isTemporary: true }); // Run the job again later.
+  await assert.rejects(client.acquire(""), { isTemporary: false });
+});
+
 test("minimum hold", async () => {
   const report = () => client.hold("jobs/report", { atLeastMs: 300_000 }, () => "done");
   assert.equal(await report(), "done");

@@ -1,9 +1,8 @@
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { status } from "@grpc/grpc-js";
 
-import { Backoff } from "./backoff.js";
 import { CallLimit } from "./call-limit.js";
-import { abortable, after, nowMs, sleep, within } from "./clock.js";
+import { abortable, after, nowMs, within } from "./clock.js";
 import { KnownCluster } from "./discovery.js";
 import { CallFailedError } from "./errors.js";
 import type { EventQueue } from "./events.js";
@@ -11,9 +10,10 @@ import type { StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { Issuer, Tickets, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { Members } from "./members.js";
 import type { Node } from "./node.js";
+import { Retries, staysAtNode, type Attempt } from "./retries.js";
 import { Router } from "./router.js";
 import type { Settings } from "./settings.js";
-import { isOutage, isRetryable, OldCredentialsError, StatusError, StreamEndedError } from "./status.js";
+import { isOutage, isRetryable, StatusError } from "./status.js";
 import type { CallParameters, Method, Transport } from "./transport.js";
 import { warn } from "./warning.js";
 
@@ -23,12 +23,6 @@ const PROBE_MS = 500;
 const CONCURRENT_CALLS_MAX = 64;
 /** How many waiting attempts start in one turn of the event loop. Thousands would block it for seconds. */
 const STARTS_PER_TURN = 64;
-/** Cleanup must notice soon that a node accepts calls again. */
-const BACKGROUND_PAUSE_MS_MAX = 1000;
-/** A waiting attempt that stayed open for so long was healthy, so its failure begins a new outage. */
-const HEALTHY_MS = 10_000;
-/** Longer than an election. */
-const WARNING_DELAY_MS = 3000;
 const WARNING_INTERVAL_MS = 60_000;
 /** Their callers also try again after a refusal, and another node may accept them. */
 const REPEATED_METHODS = [Issuer.method.renew.name, Issuer.method.watch.name];
@@ -95,119 +89,74 @@ export class Calls implements Transport {
     begun: number,
     isUrgent: boolean,
   ): Promise<MessageShape<O>> {
-    const {
-      signal,
-      timeoutMs = this.timeoutMs,
-      attemptMs = ATTEMPT_MS,
-      waitMs = 0,
-      isBackground,
-      isRetry,
-      onFailure,
-      onAnyFailure,
-      onUnknownEffect,
-      onMessage,
-    } = parameters;
-    let failingSince = begun;
-    // The cluster allows for slow clocks, so its waits are slightly longer.
-    const waitEnd = begun + waitMs + waitMs / 256;
-    const remainingMs = () => waitEnd + timeoutMs - nowMs();
-    let backoff = new Backoff<Node>(isUrgent);
-    let lastError: StatusError | undefined;
-    let retryAt: Node | undefined;
-    let timeouts = 0;
-    /** The nodes that have failed, from the first one that lacks the method. */
-    let triedForMethod: Set<Node> | undefined;
-    const silence = () => new StatusError("no endpoint has answered", status.DEADLINE_EXCEEDED);
-    const timeoutError = (cause: StatusError) => {
-      if (triedForMethod) return upgradeError();
-      const failure = `${method.name} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
-      return new StatusError(`${failure}: ${this.#router.explain(cause)}`, cause.code, cause.info);
-    };
+    const { signal, timeoutMs = this.timeoutMs, attemptMs = ATTEMPT_MS, waitMs = 0 } = parameters;
+    const { isBackground, isRetry, isHint, onMessage } = parameters;
+    const call = { method: method.name, begun, timeoutMs, waitMs, isUrgent, isBackground };
+    const retries = new Retries(this.#router, call);
     // The calls ahead have used up the time. An attempt without any would only need cleanup.
-    if (!isUrgent && remainingMs() <= 0) throw timeoutError(this.#lastFailure ?? silence());
+    if (!isUrgent && retries.remainingMs() <= 0) throw retries.timeoutError(this.#lastFailure ?? silence());
 
     for (;;) {
       signal?.throwIfAborted();
-      let started = nowMs();
-      const factor = backoff.timeoutFactor;
-      const limitMs = attemptMs * factor + Math.max(0, waitEnd - started);
-      let node: Node | undefined;
+      const attempt = retries.startAttempt(attemptMs);
       try {
         if (this.cluster.needsVerification(method.name)) {
           // Only the wait ends with the call. In a shorter survey, a slow cluster would seem replaced.
-          const verified = abortable(this.#verify(ATTEMPT_MS * factor), signal);
-          if (!(await within(remainingMs(), verified, isBackground))) throw lastError ?? silence();
+          const verified = abortable(this.#verify(ATTEMPT_MS * retries.timeoutFactor), signal);
+          if (!(await within(retries.remainingMs(), verified, isBackground))) throw retries.lastError ?? silence();
         }
         if (waitMs > 0) {
           await this.#waitingStarts.acquire(signal);
           after(0, () => this.#waitingStarts.release());
-          started = nowMs();
+          attempt.started = nowMs();
         }
         signal?.throwIfAborted();
-        const chosen = retryAt ?? this.#router.choose(triedForMethod ?? backoff.tried, backoff.round);
+        const node = retries.chooseNode();
         // If this throws, nothing was sent.
         const message = request();
-        node = chosen;
+        attempt.node = node;
         const nodeChanges = this.#nodeChanges;
-        const response = await chosen.attempt(method, message, {
-          timeoutMs: Math.min(limitMs, remainingMs()),
-          probeMs: waitMs > 0 ? PROBE_MS * factor : undefined,
+        const response = await node.attempt(method, message, {
+          timeoutMs: Math.min(attempt.limitMs, retries.remainingMs()),
+          probeMs: waitMs > 0 ? PROBE_MS * retries.timeoutFactor : undefined,
           signal,
           isBackground,
           // A stream that is full or stuck must not delay a retry.
-          mayStream: !this.#singleCalls && !isRetry && !lastError,
-          onMessage: onMessage && ((message) => onMessage(this.#accept(chosen, message, nodeChanges))),
+          mayStream: !this.#singleCalls && !isRetry && !retries.lastError,
+          onMessage: onMessage && ((message) => onMessage(this.#accept(node, message, nodeChanges))),
         });
-        return this.#accept(chosen, response, nodeChanges);
-      } catch (caught) {
-        const error =
-          node && (node.isForeign || this.#router.mayBeReused(node)) ? asOtherCluster(node, caught) : caught;
-        const isOldNode = method.name === Tickets.method.resume.name && !node?.isForeign && isUnimplemented(error);
-        const hadNoEffect =
-          error instanceof CallFailedError && (isOldNode || !error.canHaveHadEffect) && !signal?.aborted;
-        if (node && !hadNoEffect) onUnknownEffect?.();
-        // The reason of a signal can be any error, even that of another call.
-        signal?.throwIfAborted();
-        onAnyFailure?.(error);
-        const nodes = this.#router.nodesOf(backoff.round);
-        if (node && isOldNode) {
-          const tried = (triedForMethod ??= new Set()).add(node);
-          if (nodes.every((each) => tried.has(each))) throw upgradeError();
-          continue;
-        }
-        const now = nowMs();
-        if (node && waitMs > 0 && now - started > HEALTHY_MS) {
-          backoff = new Backoff(isUrgent);
-          failingSince = now;
-        }
-        // Proxies also cut the streams of healthy nodes. A dead node refuses the single call that follows.
-        retryAt = error instanceof StreamEndedError || error instanceof OldCredentialsError ? node : undefined;
-        if (node && !retryAt && error instanceof StatusError) this.#recordFailure(node, method.name, error);
-        if (!isRetryable(error)) throw error;
-        lastError = error;
-        if (retryAt && remainingMs() > 0) continue;
-        if (node) triedForMethod?.add(node);
-        if (triedForMethod && nodes.every((each) => triedForMethod?.has(each))) throw upgradeError();
-        this.#lastFailure = error;
-        if (!isBackground) this.#members?.onFailure();
-        onFailure?.(new StatusError(this.#router.explain(error), error.code, error.info));
-        if (now < waitEnd && now - failingSince > Math.min(timeoutMs, WARNING_DELAY_MS))
-          this.warn(error, onMessage && "a change of holder");
-
-        // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
-        const timedOut = error.code === status.DEADLINE_EXCEEDED || now - started > limitMs / 2;
-        // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
-        if (error.code === status.DEADLINE_EXCEEDED && ++timeouts === 2)
-          for (const each of this.#router.nodes) each.retireIfSilentSince(begun);
-        const backoffMs = backoff.next(node ? [node] : nodes, timedOut, nodes);
-        const askedMs = Number(error.info?.retry_after_ms) || 0;
-        const pauseMs = Math.max(backoffMs, isBackground ? Math.min(askedMs, BACKGROUND_PAUSE_MS_MAX) : askedMs);
-        const isLast = pauseMs >= remainingMs();
-        await sleep(Math.min(pauseMs, remainingMs()), signal, isBackground);
-        if (isLast || remainingMs() <= 0) throw timeoutError(error);
-        if (isBackground && now - begun > ATTEMPT_MS) this.#members?.afterBackgroundPause();
+        return this.#accept(node, response, nodeChanges);
+      } catch (error) {
+        if (isHint) throw error;
+        await this.#afterFailure(retries, attempt, error, parameters);
       }
     }
+  }
+
+  /** Reports a failed attempt. Returns when the next one is due, or throws the error that ends the call. */
+  async #afterFailure(retries: Retries, attempt: Attempt, caught: unknown, parameters: CallParameters): Promise<void> {
+    const { signal, isBackground, onFailure, onAnyFailure, onUnknownEffect, onMessage } = parameters;
+    const { method, begun } = retries.call;
+    const { node } = attempt;
+    const error = node && (node.isForeign || this.#router.mayBeReused(node)) ? asOtherCluster(node, caught) : caught;
+    const isOldNode = method === Tickets.method.resume.name && !node?.isForeign && isUnimplemented(error);
+    const hadNoEffect = error instanceof CallFailedError && (isOldNode || !error.canHaveHadEffect) && !signal?.aborted;
+    if (node && !hadNoEffect) onUnknownEffect?.();
+    // The reason of a signal can be any error, even that of another call.
+    signal?.throwIfAborted();
+    onAnyFailure?.(error);
+    if (!(error instanceof StatusError)) throw error;
+    if (node && isOldNode) return retries.skipOldNode(node);
+    if (node && !staysAtNode(error)) this.#recordFailure(node, method, error);
+    if (retries.decide(attempt, error, this.reachedAt) === "now") return;
+
+    this.#lastFailure = error;
+    if (!isBackground) this.#members?.onFailure();
+    onFailure?.(new StatusError(this.#router.explain(error), error.code, error.info));
+    if (retries.waitsInOutage()) this.warn(error, onMessage && "a change of holder");
+    const elapsedMs = nowMs() - begun;
+    await retries.pause(attempt, error, signal);
+    if (isBackground && elapsedMs > ATTEMPT_MS) this.#members?.afterBackgroundPause();
   }
 
   close(): void {
@@ -280,9 +229,8 @@ function isUnimplemented(error: unknown): boolean {
   return error instanceof StatusError && error.code === status.UNIMPLEMENTED && !error.info;
 }
 
-function upgradeError(): CallFailedError {
-  const message = "the cluster cannot resume tickets: upgrade all nodes to 0.1.5 or newer";
-  return new CallFailedError(message, status.UNIMPLEMENTED);
+function silence(): StatusError {
+  return new StatusError("no endpoint has answered", status.DEADLINE_EXCEEDED);
 }
 
 /** Makes the refusal of a foreign or outdated node retryable. It has no header, so it may be from any cluster. */

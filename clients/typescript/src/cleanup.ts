@@ -38,6 +38,7 @@ interface CleanupJob {
   attemptMs: number;
   hasFailed?: boolean;
   hasWarned: boolean;
+  onGiveUp?: () => void;
   resolve(wasRevoked: boolean): void;
 }
 
@@ -68,11 +69,11 @@ export class Cleanup {
   }
 
   /** Tries for `retryMs`, and never rejects. Returns whether an operator had revoked the grant. */
-  add(key: RequestKey | GrantKey, retryMs: number, keepUntil = -Infinity): Promise<boolean> {
+  add(key: RequestKey | GrantKey, retryMs: number, keepUntil = -Infinity, onGiveUp?: () => void): Promise<boolean> {
     return new Promise((resolve) => {
       const addedAt = nowMs();
       const giveUpAt = addedAt + Math.max(retryMs, this.transport.timeoutMs);
-      const job = { key, keepUntil, addedAt, giveUpAt, attemptMs: ATTEMPT_MS, hasWarned: false, resolve };
+      const job = { key, keepUntil, addedAt, giveUpAt, attemptMs: ATTEMPT_MS, hasWarned: false, onGiveUp, resolve };
       this.#jobs.add(job);
       this.#ready.add(job);
       this.#dispatch();
@@ -214,6 +215,7 @@ export class Cleanup {
   #giveUp(job: CleanupJob, why: string): void {
     if (!this.#jobs.has(job)) return;
     warn(`${job.key.resource} may stay locked until its lease expires, because its release was given up: ${why}`);
+    job.onGiveUp?.();
     this.#finish(job, false);
   }
 

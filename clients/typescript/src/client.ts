@@ -13,17 +13,18 @@ import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import { acquireAll, sortedResources, type LeaseGroup } from "./group.js";
 import type { Fence } from "./guard/headers.js";
 import { startHandle, type StartedHold, type LeaseGroupHandle, type LeaseHandle } from "./handle.js";
-import { HOLDER_START_CHARS, Hold, type HoldTimes, type Session } from "./hold.js";
+import { Hold, type HoldTimes, type Session } from "./hold.js";
 import { changes, follow, type CurrentHolder } from "./holders.js";
 import { withJson } from "./json.js";
-import { DETACH, MOVE_AT_MOST, type HeldLease, type Lease } from "./lease.js";
+import { DETACH, MOVE_AT_MOST, type GrantKey, type HeldLease, type Lease } from "./lease.js";
+import { HOLDER_START_CHARS, ownerOf, validOwner } from "./owner.js";
 import { AdmitCall } from "./register.js";
 import { Renewer } from "./renewer.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
 import { SlotSearch, validSemaphore } from "./slots.js";
 import { withEffect } from "./status.js";
-import { checkIssuer, parseTicket } from "./ticket.js";
-import { TRANSPORT, type Transport } from "./transport.js";
+import { checkIssuer, formatTicket, parseTicket, refusalOf, type Ticket } from "./ticket.js";
+import { TRANSPORT, type CallParameters, type Transport } from "./transport.js";
 import { checkOptions, checkSignal, TTL_MS_MIN, validDuration, validName } from "./validate.js";
 
 const TTL_MS_DEFAULT = 30_000;
@@ -31,7 +32,8 @@ const TTL_MS_DEFAULT = 30_000;
 const TTL_MS_DEFAULT_MIN = 2000;
 /** How long a hold that has failed, or has lost its lease, waits for its release. */
 const FAILED_WAIT_MS = 2000;
-const ELECT_OPTIONS = ["ttlMs", "atLeastMs", "atMostMs", "timeoutMs", "signal"] as const;
+const RESUME_OPTIONS = ["ttlMs", "atLeastMs", "atMostMs", "timeoutMs", "signal"] as const;
+const ELECT_OPTIONS = [...RESUME_OPTIONS, "owner"] as const;
 
 export interface CallOptions {
   /** Cancels the call, which then rejects with the signal's reason. It never releases the lock of running work. */
@@ -50,10 +52,15 @@ export interface ElectOptions extends CallOptions {
   atMostMs?: number | undefined;
   /** Replaces the client's `timeoutMs` for all that this hold waits for: its start, a detach, and its release. */
   timeoutMs?: number | undefined;
+  /**
+   * Begins the holder name, so that `ticketOf` finds the lock: 1 to 44 characters without a slash, such as a job's id.
+   * Two holds with one owner still exclude each other.
+   */
+  owner?: string | undefined;
 }
 
-/** A resume never waits. The TTL and the limits of the sender's hold are not part of a ticket. */
-export type ResumeOptions = ElectOptions;
+/** A resume never waits, and keeps the owner. The TTL and the limits of the sender's hold are not part of a ticket. */
+export type ResumeOptions = Omit<ElectOptions, "owner">;
 
 export interface HoldOptions extends ElectOptions {
   /** How long to wait in the queue: up to 24 h, by default not at all. */
@@ -125,7 +132,7 @@ export class Client {
   }
 
   /**
-   * Like `hold`, but for 1 to 64 resources. It ignores duplicates, and acquires the locks in sorted order, so that two
+   * Like `hold`, but for 1 to 64 resources. It ignores duplicates, and waits for the locks in sorted order, so that two
    * calls cannot deadlock. They share one wait, during which the earlier locks are held.
    *
    * If one is not acquired, or is lost before `work` starts, it releases the others and rejects with `NotAcquiredError`.
@@ -219,16 +226,40 @@ export class Client {
    */
   async releaseTicket(ticket: string, options: CallOptions = {}): Promise<boolean> {
     checkOptions(options, ["signal"]);
-    const { transport } = this.#session;
+    const { outcome } = await this.#callWithTicket(parseTicket(ticket), options, (key, parameters) =>
+      this.#session.transport.call(Issuer.method.release, key, parameters),
+    );
+    return outcome.case === "released";
+  }
+
+  /**
+   * Keeps a ticket valid for another `keepMs` of its detach. It is safe to repeat, and a failure releases nothing.
+   * Rejects with `TicketRefusedError` if the ticket has ended.
+   */
+  async renewTicket(ticket: string, options: CallOptions = {}): Promise<void> {
+    checkOptions(options, ["signal"]);
     const parsed = parseTicket(ticket);
-    const request = () => {
-      checkIssuer(parsed, transport.cluster.issuer);
-      return { resource: parsed.resource, holder: parsed.holder, token: parsed.token };
-    };
-    const change = { canHaveHadEffect: false };
-    const onUnknownEffect = () => (change.canHaveHadEffect = true);
-    const call = (signal: AbortSignal) => transport.call(Issuer.method.release, request, { signal, onUnknownEffect });
-    return (await this.#cancellable([options.signal], call, change)).outcome.case === "released";
+    const { outcomes } = await this.#callWithTicket(parsed, options, (key, parameters) =>
+      this.#session.transport.call(Issuer.method.renew, () => ({ items: [key()] }), parameters),
+    );
+    const outcome = outcomes[0]?.outcome;
+    if (outcome?.case === "ended") throw refusalOf(parsed, outcome.value.how);
+    if (outcome?.case === "unknown") throw refusalOf(parsed);
+    if (outcome?.case !== "renewed") throw new CallFailedError("the response to Renew lacks an outcome");
+  }
+
+  /**
+   * Returns the ticket of `resource` if a hold with this `owner` has the lock, and otherwise `undefined`.
+   *
+   * It is for recovery, renewal and release. It also finds the lock of a running worker, which a resume would evict.
+   * Use a new owner for each job, or a repeated release can free the lock of a later one.
+   */
+  async ticketOf(resource: string, owner: string, options: CallOptions = {}): Promise<string | undefined> {
+    validOwner(owner);
+    const { grant } = await this.inspect(resource, options);
+    if (!grant || ownerOf(grant.holder) !== owner) return undefined;
+    const { issuer } = this.#session.transport.cluster;
+    return formatTicket({ resource, holder: grant.holder, token: grant.token, issuer });
   }
 
   /**
@@ -294,6 +325,21 @@ export class Client {
     return this.#closing;
   }
 
+  /** Runs a call that changes the grant of a ticket. `key` checks the issuer, which is known only at an attempt. */
+  #callWithTicket<T>(
+    ticket: Ticket,
+    options: CallOptions,
+    call: (key: () => GrantKey, parameters: CallParameters<unknown>) => Promise<T>,
+  ): Promise<T> {
+    const key = () => {
+      checkIssuer(ticket, this.#session.transport.cluster.issuer);
+      return { resource: ticket.resource, holder: ticket.holder, token: ticket.token };
+    };
+    const change = { canHaveHadEffect: false };
+    const onUnknownEffect = () => (change.canHaveHadEffect = true);
+    return this.#cancellable([options.signal], (signal) => call(key, { signal, onUnknownEffect }), change);
+  }
+
   #holdOne(resource: string, waitMs: number, options: ElectOptions): Promise<StartedHold<Lease>> {
     validName("resource", resource);
     return this.#hold(resource, options, async (hold, signal) =>
@@ -302,7 +348,7 @@ export class Client {
   }
 
   #resume(text: string, options: ResumeOptions): Promise<StartedHold<Lease>> {
-    checkOptions(options, [...ELECT_OPTIONS]);
+    checkOptions(options, [...RESUME_OPTIONS]);
     const ticket = parseTicket(text);
     return this.#hold(ticket.resource, options, async (hold, signal) =>
       hold.toLease(await hold.resume(ticket, signal)),
@@ -329,9 +375,9 @@ export class Client {
     acquire: (hold: Hold, signal: AbortSignal) => Promise<H>,
   ): Promise<StartedHold<H>> {
     const times = timesOf(options);
-    const { signal } = options;
+    const { signal, owner } = options;
     checkSignal(signal);
-    const hold = new Hold(this.#session, times);
+    const hold = new Hold(this.#session, times, owner === undefined ? undefined : validOwner(owner));
     let held: H;
     try {
       held = await this.#cancellable([signal], (signal) => acquire(hold, signal), hold);

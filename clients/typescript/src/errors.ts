@@ -1,9 +1,17 @@
 import { shareClasses } from "./copies.js";
 import { withJson } from "./json.js";
 
+/** DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED and UNAVAILABLE. The guards use this file, and must not load gRPC. */
+const TEMPORARY_CODES = [4, 8, 14];
+
 /** The base class of the errors of this package. Their JSON has their fields and their message. */
 export class FencepostError extends Error {
   override name = "FencepostError";
+
+  /** Whether running the same job again later can succeed, as after an outage, an overload, or a busy or lost lock. */
+  get isTemporary(): boolean {
+    return false;
+  }
 }
 
 withJson(FencepostError.prototype);
@@ -35,6 +43,10 @@ export class NotAcquiredError extends FencepostError {
   ) {
     super(message);
   }
+
+  override get isTemporary(): boolean {
+    return true;
+  }
 }
 
 /** The lease has ended, and another holder may have the lock. */
@@ -47,6 +59,10 @@ export class LeaseLostError extends FencepostError {
     options?: { cause?: unknown },
   ) {
     super(`${resource} is no longer held: ${why}`, options);
+  }
+
+  override get isTemporary(): boolean {
+    return true;
   }
 }
 
@@ -76,6 +92,10 @@ export class CallFailedError extends FencepostError {
     readonly canHaveHadEffect: boolean = true,
   ) {
     super(message);
+  }
+
+  override get isTemporary(): boolean {
+    return this.code !== undefined && TEMPORARY_CODES.includes(this.code);
   }
 }
 

@@ -1,10 +1,13 @@
-// The hold of several resources, which are acquired one after the other.
+// The hold of several resources. A caller waits only while it holds a prefix of its sorted list, so there is no deadlock.
 
-import { nowMs, onAbort } from "./clock.js";
-import { InvalidArgumentError } from "./errors.js";
+import { status } from "@grpc/grpc-js";
+
+import { abortable, nowMs, onAbort, within } from "./clock.js";
+import { FencepostError, InvalidArgumentError } from "./errors.js";
 import { lostBeforeUse, type Hold } from "./hold.js";
 import { withJson } from "./json.js";
 import { MOVE_AT_MOST, type Grant, type Lease } from "./lease.js";
+import { StatusError } from "./status.js";
 import { validName } from "./validate.js";
 
 const RESOURCES_MAX = 64;
@@ -48,16 +51,22 @@ export async function acquireAll(
   const waiting = new AbortController();
   const stopListening = onAbort(signal, () => waiting.abort(signal.reason));
   const grants: Grant[] = [];
+  const keep = (grant: Grant) => {
+    grants.push(grant);
+    hold.reportAcquired(grant);
+    onAbort(grant.signal, () => {
+      waiting.abort(lostBeforeUse(grant));
+      ended.abort(grant.signal.reason);
+    });
+  };
+  const waitFor = (resource: string) => hold.acquire(resource, Math.max(0, waitEnd - nowMs()), waiting.signal);
   try {
-    for (const resource of resources) {
-      const grant = await hold.acquire(resource, Math.max(0, waitEnd - nowMs()), waiting.signal);
-      grants.push(grant);
-      hold.reportAcquired();
-      onAbort(grant.signal, () => {
-        waiting.abort(lostBeforeUse(grant));
-        ended.abort(grant.signal.reason);
-      });
-    }
+    // Competitors for the same resources queue here.
+    keep(await waitFor(resources[0]!));
+    // Without a wait, two overlapping holds could make each other fail.
+    if (resources.length > 2 && nowMs() < waitEnd)
+      await tryAtOnce(hold, resources.slice(1), waitEnd, waiting.signal, keep);
+    for (const resource of resources.slice(grants.length)) keep(await waitFor(resource));
   } finally {
     stopListening();
   }
@@ -76,4 +85,34 @@ export async function acquireAll(
     check: () => leases.forEach((lease) => lease.check()),
     [MOVE_AT_MOST]: (atMostMs: number) => hold.moveAtMost(atMostMs),
   });
+}
+
+/** Tries all `resources` without a wait. Keeps those before the first failure, and gives the others back. */
+async function tryAtOnce(
+  hold: Hold,
+  resources: string[],
+  waitEnd: number,
+  signal: AbortSignal,
+  keep: (grant: Grant) => void,
+): Promise<void> {
+  const results = await Promise.allSettled(resources.map((resource) => hold.acquire(resource, 0, signal)));
+  for (const [index, result] of results.entries()) {
+    if (result.status === "rejected") {
+      signal.throwIfAborted();
+      // A wait can also outlast an outage, and the later tries may have used up a quota.
+      const mayPass = result.reason instanceof FencepostError && result.reason.isTemporary;
+      if (!mayPass || nowMs() >= waitEnd) throw result.reason;
+      return giveBack(hold, resources.slice(index), waitEnd + hold.timeoutMs - nowMs(), signal);
+    }
+    keep(result.value);
+  }
+}
+
+/** Throws unless all tries are released or withdrawn. A late one would supersede the next grant of its resource. */
+async function giveBack(hold: Hold, resources: string[], limitMs: number, signal: AbortSignal): Promise<void> {
+  let wasGivenUp = false;
+  const releases = Promise.all(resources.map((resource) => hold.release(resource, () => (wasGivenUp = true))));
+  if ((await within(limitMs, abortable(releases, signal))) && !wasGivenUp) return;
+  const message = `cannot wait for ${resources[0]}: the cluster has not confirmed the release of the later resources`;
+  throw new StatusError(message, status.UNAVAILABLE);
 }

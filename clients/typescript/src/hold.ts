@@ -8,7 +8,7 @@ import { InvalidArgumentError, NotAcquiredError, type LeaseLostError } from "./e
 import type { EventQueue, NotAcquiredReason } from "./events.js";
 import { DETACH, MOVE_AT_MOST, type Grant, type HeldLease } from "./lease.js";
 import { OutageTimer } from "./outage-timer.js";
-import { randomId } from "./random.js";
+import { uniqueHolder } from "./owner.js";
 import type { Renewer } from "./renewer.js";
 import { isOutage, StatusError } from "./status.js";
 import type { Ticket } from "./ticket.js";
@@ -16,8 +16,6 @@ import type { Transport } from "./transport.js";
 import { checkOptions, checkSignal, TTL_MS_MIN, validDuration } from "./validate.js";
 import { warn } from "./warning.js";
 
-/** With the random end, a name has 55 characters. This leaves room for the caller's name, which the cluster may add. */
-export const HOLDER_START_CHARS = 44;
 /** The time between the notification at the maximum hold and the release. */
 const NOTICE_MS = 100;
 /** How long a caller that has cancelled still waits for a release. */
@@ -63,9 +61,9 @@ export class Hold {
   constructor(
     private readonly session: Session,
     private readonly times: HoldTimes,
+    owner?: string,
   ) {
-    // Two holds with the same name would take the lock from each other.
-    this.holder = `${session.holderStart}:${randomId(5).toString("hex")}`;
+    this.holder = uniqueHolder(owner ?? session.holderStart);
     this.timeoutMs = times.timeoutMs ?? session.transport.timeoutMs;
     this.#begunAt = session.events ? nowMs() : 0;
     session.unreleased.add(this);
@@ -181,11 +179,11 @@ export class Hold {
     return [...this.#locks.values()].some(({ grant }) => grant && !grant.isLive());
   }
 
-  /** Starts the events of the leases that have none yet. */
-  reportAcquired(): void {
+  /** Starts the events of the leases that have none yet, or `only` of one. */
+  reportAcquired(only?: Grant): void {
     const { events } = this.session;
     if (!events) return;
-    for (const { grant } of this.#locks.values()) {
+    for (const { grant } of only ? [{ grant: only }] : this.#locks.values()) {
       if (grant && !grant.isReported) grant.reportTo(events, nowMs() - this.#begunAt);
     }
   }
@@ -234,7 +232,7 @@ export class Hold {
   }
 
   /** Hands one lock to the cleanup. Returns the resource if an operator had revoked its grant. */
-  async release(resource: string): Promise<string | undefined> {
+  async release(resource: string, onGiveUp?: () => void): Promise<string | undefined> {
     const lock = this.#locks.get(resource);
     if (!lock) return undefined;
     this.#locks.delete(resource);
@@ -242,7 +240,7 @@ export class Hold {
     grant?.release();
     const tasks = acquisition
       .remains()
-      .map((key) => this.session.cleanup.add(key, acquisition.lifeMs, this.#keepUntil));
+      .map((key) => this.session.cleanup.add(key, acquisition.lifeMs, this.#keepUntil, onGiveUp));
     return (await Promise.all(tasks)).includes(true) ? resource : undefined;
   }
 

@@ -10,7 +10,12 @@ import type { Transport } from "./transport.js";
 import { DAY_MS } from "./validate.js";
 
 const RESTART_PAUSE_MS = 250;
-const ENDS = [WatchEventKind.RELEASED, WatchEventKind.EXPIRED, WatchEventKind.REVOKED, WatchEventKind.SUPERSEDED];
+export const GRANT_ENDS = [
+  WatchEventKind.RELEASED,
+  WatchEventKind.EXPIRED,
+  WatchEventKind.REVOKED,
+  WatchEventKind.SUPERSEDED,
+];
 /** HISTORY_LOST, and a node's limit of watches. */
 const RESTART_CODES = [status.OUT_OF_RANGE, status.RESOURCE_EXHAUSTED];
 
@@ -41,7 +46,7 @@ export async function follow(
         if (cursor) after = cursor;
         for (const { kind, holder, token } of events) {
           if (kind === WatchEventKind.GRANTED && token) current = { holder, token: token.value };
-          else if (ENDS.includes(kind) && token?.value === current?.token) current = undefined;
+          else if (GRANT_ENDS.includes(kind) && token?.value === current?.token) current = undefined;
         }
         report(current);
       };

@@ -1,12 +1,13 @@
 // A semaphore: the hold of one of several slots, each of which is an ordinary lock. Clients in all languages follow the
 // same steps.
 
-import { abortable, nowMs, onAbort, sleep, within } from "./clock.js";
+import { abortable, nowMs, onAbort, within } from "./clock.js";
 import { InvalidArgumentError, NotAcquiredError } from "./errors.js";
-import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
+import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { lostBeforeUse, type Hold } from "./hold.js";
 import type { Grant, HeldLease } from "./lease.js";
 import { randomId } from "./random.js";
+import { LIST_INTERVAL_MS, SlotWatch } from "./slot-watch.js";
 import { isRetryable, StatusError } from "./status.js";
 import type { Transport } from "./transport.js";
 import { validName } from "./validate.js";
@@ -16,7 +17,6 @@ const SLOTS_MAX = 64;
 /** Leaves room for "/slots/queue". */
 const NAME_CHARS_MAX = 148;
 const QUEUE_TTL_MS = 5000;
-const LIST_INTERVAL_MS = 100;
 /** The protocol's limit for one List. */
 const PAGE_SIZE = 1000;
 /** How many races a caller may lose before it queues, where it cannot starve. */
@@ -53,6 +53,8 @@ export class SlotSearch {
   readonly #waitEnd: number;
   #warned = false;
   #isFirst = false;
+  /** The header of the first page of the last List. */
+  #listed?: ResponseHeader;
 
   constructor(
     private readonly transport: Transport,
@@ -101,7 +103,7 @@ export class SlotSearch {
     const turn = this.#acquire(this.#queue, this.#remainingWaitMs(), QUEUE_TTL_MS, leave.signal);
     const hasEnded = Promise.allSettled([turn.then((queue) => (this.#isFirst = queue !== undefined))]);
     try {
-      return (await this.#pollBehindOthers(hasEnded)) ?? ((await turn) && (await this.#pollAsFirst()));
+      return (await this.#pollBehindOthers(hasEnded)) ?? ((await turn) && (await this.#waitAsFirst()));
     } finally {
       stopListening();
       leave.abort();
@@ -134,11 +136,19 @@ export class SlotSearch {
     return undefined;
   }
 
-  async #pollAsFirst(): Promise<Grant | undefined> {
-    for (;;) {
-      const grant = await this.#trySlots((await this.#look()).spare);
-      if (grant || this.#remainingWaitMs() === 0) return grant;
-      await sleep(Math.min(LIST_INTERVAL_MS, this.#remainingWaitMs()), this.signal);
+  async #waitAsFirst(): Promise<Grant | undefined> {
+    let watch: SlotWatch | undefined;
+    try {
+      for (;;) {
+        let grant = await this.#trySlots((await this.#look()).spare);
+        if (grant || this.#remainingWaitMs() === 0) return grant;
+        watch ??= new SlotWatch(this.transport, this.#prefix, this.#slots.slice(0, this.request.slots), this.#listed);
+        const freed = await watch.nextFreed(this.#remainingWaitMs(), this.signal);
+        if (freed) grant = await this.#acquire(freed, 0);
+        if (grant) return grant;
+      }
+    } finally {
+      watch?.close();
     }
   }
 
@@ -190,6 +200,7 @@ export class SlotSearch {
     do {
       const page = await this.#read(() => transport.call(Issuer.method.list, () => request, { signal, timeoutMs }));
       for (const { resource } of page.grants) held.add(resource);
+      if (!request.pageToken) this.#listed = page.header;
       request.pageToken = page.nextPageToken;
     } while (request.pageToken);
 

@@ -26,6 +26,11 @@ export class StatusError extends CallFailedError {
     super(message, code, canHaveHadEffect);
   }
 
+  /** Includes failures of the network, but not a server that lacks the method. */
+  override get isTemporary(): boolean {
+    return super.isTemporary || (this.code !== status.UNIMPLEMENTED && isRetryable(this));
+  }
+
   static from(address: string, error: ServiceError, wasSent: boolean): StatusError {
     const details = Buffer.from(error.metadata.get("grpc-status-details-bin")[0] ?? "");
     return StatusError.fromFailure(address, { code: error.code, message: error.details, details }, wasSent);

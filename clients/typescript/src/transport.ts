@@ -24,6 +24,8 @@ export interface CallParameters<Response = never> {
   isBackground?: boolean;
   /** Set if an earlier call with this request has failed. */
   isRetry?: boolean;
+  /** Set if the caller can do without the call. It has one attempt, whose failure does not count against the node. */
+  isHint?: boolean;
   /** Learns of each attempt that has failed and may be retried. It can throw to end the call. */
   onFailure?: (error: StatusError) => void;
   /** Learns of each attempt that has failed, also if the error is final or the retry is immediate. */

@@ -6,10 +6,11 @@ import { status } from "@grpc/grpc-js";
 import { monotonic } from "../src/clock.js";
 import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, LeaseLostError, NotAcquiredError } from "../src/index.js";
-import { failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
-import { invalid, steppable, until } from "./support.js";
+import { delayed, failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
+import { collectWarnings, invalid, steppable, until } from "./support.js";
 
 const WAIT = { waitMs: TTL_MS, ttlMs: TTL_MS };
+const held = () => outcome("held", { holder: "x" });
 const mustNotRun = () => assert.fail("the work ran without the locks");
 
 test("a bad group sends nothing", async (t) => {
@@ -83,4 +84,67 @@ test("a revocation at the release is a loss of the group", async (t) => {
     client.holdAll(["a", "b"], () => {}),
     { name: "LeaseLostError", resource: "b" },
   );
+});
+
+test("only a group with a wait tries its later resources at once", async (t) => {
+  const { client, acquire } = await fakeCluster(t);
+  acquire.next.push(
+    () => granted(),
+    () => until(() => acquire.requests.length === 3).then(() => granted()),
+  );
+  await client.holdAll(["a", "b", "c"], WAIT, () => {});
+  assert.deepEqual(
+    acquire.requests.map(({ waitMs }) => waitMs > 0n),
+    [true, false, false],
+  );
+
+  acquire.next.push(() => granted(), held);
+  await assert.rejects(client.holdAll(["d", "e", "f"], mustNotRun), NotAcquiredError);
+  assert.deepEqual(resourcesOf(acquire).slice(3), ["d", "e"]);
+});
+
+for (const [problem, refuse, withdrawn] of [
+  ["a busy resource", held, []],
+  ["a quota", failure(status.RESOURCE_EXHAUSTED, { effect: "unknown" }, "LIMIT"), ["c"]],
+] as const) {
+  test(`after ${problem}, a group gives the later resources back before it waits, without events`, async (t) => {
+    const events: string[] = [];
+    const { client, acquire, release, withdraw } = await fakeCluster(t, 1, {
+      listener: ({ kind, resource }) => events.push(`${kind} ${resource}`),
+    });
+    acquire.usually = ({ resource, waitMs }) => (resource === "c" && waitMs === 0n ? refuse() : granted());
+    const released = delayed(outcome("released", {}));
+    release.next.push(released.handler);
+    const group = client.acquireAll(["a", "b", "c", "d"], { ...WAIT, atLeastMs: TTL_MS });
+    await until(() => release.requests.length > 0);
+    await client.inspect("a"); // A request that did not wait for the release would have arrived by now.
+    assert.equal(acquire.requests.length, 4);
+    released.respond();
+    await group;
+    assert.deepEqual(resourcesOf(acquire).slice(4), ["c", "d"]);
+    assert.deepEqual([release, withdraw].map(resourcesOf), [["d"], withdrawn]);
+    await until(() => events.length >= 4);
+    assert.deepEqual(events, ["acquired a", "acquired b", "acquired c", "acquired d"]);
+  });
+}
+
+test("a group that cannot give a resource back does not wait", async (t) => {
+  const { client, acquire, release } = await fakeCluster(t);
+  collectWarnings(t);
+  acquire.usually = ({ resource }) => (resource === "b" ? held() : granted());
+  release.next.push(failure(status.PERMISSION_DENIED));
+  await assert.rejects(client.holdAll(["a", "b", "c"], WAIT, mustNotRun), /cannot wait for b/);
+  assert.equal(acquire.requests.length, 3);
+});
+
+test("a cancelled group withdraws all its tries", async (t) => {
+  const { client, acquire, withdraw, release } = await fakeCluster(t);
+  acquire.next.push(() => granted(), noResponse, noResponse);
+  const controller = new AbortController();
+  const hold = client.holdAll(["a", "b", "c"], { ...WAIT, signal: controller.signal }, mustNotRun);
+  await until(() => acquire.requests.length === 3);
+  controller.abort();
+  await assert.rejects(hold, { name: "AbortError" });
+  await client.close();
+  assert.deepEqual([resourcesOf(withdraw).sort(), resourcesOf(release)], [["b", "c"], ["a"]]);
 });

@@ -7,6 +7,7 @@ import { Calls } from "../src/call.js";
 import { monotonic } from "../src/clock.js";
 import { EndedHow, LeftHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import type { ClientOptions, Event } from "../src/index.js";
+import { StatusError } from "../src/status.js";
 import { MemoryCluster } from "../src/testing/index.js";
 import { failure, fakeCluster, noResponse, outcome, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, steppable, until } from "./support.js";
@@ -166,4 +167,28 @@ test("the timeout of a hold also limits its detach, and the wait for its release
   await assert.rejects(client.detach(b, TTL_MS), { name: "CallFailedError" });
   cluster.setAvailable(true);
   await until(async () => !(await client.inspect("a")).grant && !(await client.inspect("b")).grant);
+});
+
+test("a waiter that a healthy node recalls does not warn", async (t) => {
+  const warnings = collectWarnings(t);
+  const { client, acquire, nodeStatus } = await fakeCluster(t);
+  const step = steppable(t, monotonic);
+  nodeStatus.usually = () => ({ inTouch: true });
+  acquire.next.push(async () => {
+    const before = nodeStatus.requests.length;
+    await until(() => nodeStatus.requests.length >= before + 2);
+    step(3000);
+    return failure(status.UNAVAILABLE, { effect: "unknown" }, "UNKNOWN_OUTCOME")();
+  });
+  await client.hold("a", { waitMs: TTL_MS, ttlMs: TTL_MS }, () => {});
+  assert.deepEqual([acquire.requests.length, warnings], [2, []]);
+});
+
+test("outages, limits and failures of the network are temporary, and refusals are not", () => {
+  const codes = Object.values(status).filter((code) => typeof code === "number");
+  const temporary = (info?: Record<string, string>) =>
+    codes.filter((code) => new StatusError("", code, info).isTemporary).map((code) => status[code]);
+  const ofNodes = ["DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "UNAVAILABLE"];
+  assert.deepEqual(temporary({ effect: "none" }), ofNodes);
+  assert.deepEqual(new Set(temporary()), new Set([...ofNodes, "CANCELLED", "UNKNOWN", "INTERNAL"]));
 });

@@ -4,9 +4,12 @@ import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 
 import { monotonic } from "../src/clock.js";
+import { WatchEventKind } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, NotAcquiredError, type Lease } from "../src/index.js";
+import { MemoryCluster } from "../src/testing/index.js";
+import { MemoryIssuer } from "../src/testing/memory-issuer.js";
 import { failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
-import { invalid, steppable, until } from "./support.js";
+import { collectWarnings, invalid, steppable, until } from "./support.js";
 
 const QUEUE = "s/slots/queue";
 const WAIT = { waitMs: TTL_MS, ttlMs: TTL_MS };
@@ -148,4 +151,49 @@ test("List outlasts the timeout during a wait, but not a refusal", async (t) => 
   list.next.push(outage, outage, failure(status.PERMISSION_DENIED));
   await assert.rejects(client.holdSlot("s", 2, mustNotRun), { code: status.UNAVAILABLE });
   await assert.rejects(client.holdSlot("s", 2, WAIT, mustNotRun), { code: status.PERMISSION_DENIED });
+});
+
+test("the first waiter tries a slot that its watch reports, and then ends the watch", async (t) => {
+  const { client, node, list, acquire, watches } = await fakeCluster(t);
+  node.header.appliedIndex = 7n;
+  list.usually = () => page("0", "1");
+  const hold = client.holdSlot("s", 2, WAIT, resourceOf);
+  await until(() => watches.length > 0);
+  const watch = watches[0]!;
+  assert.deepEqual([watch.request.what, watch.request.after?.index], [{ case: "prefix", value: "s/slots/" }, 7n]);
+  const event = (kind: WatchEventKind, suffix: string) => ({ kind, resource: `s/slots/${suffix}` });
+  watch.send({ events: [event(WatchEventKind.SUPERSEDED, "0"), event(WatchEventKind.GRANTED, "0")] });
+  watch.send({ events: [event(WatchEventKind.RELEASED, "2"), event(WatchEventKind.WITHDRAWN, "0")] });
+  watch.send({ events: [event(WatchEventKind.EXPIRED, "1")] });
+  assert.equal(await hold, "s/slots/1");
+  assert.deepEqual(resourcesOf(acquire), [QUEUE, "s/slots/1"]);
+  await until(() => watch.call.cancelled);
+});
+
+for (const code of [status.PERMISSION_DENIED, status.UNAVAILABLE]) {
+  test(`after ${status[code]} of its watch, the first waiter polls at the same node`, async (t) => {
+    const warnings = collectWarnings(t);
+    const { client, list, watches } = await fakeCluster(t, 2);
+    list.usually = () => page("0");
+    const hold = client.holdSlot("s", 1, WAIT, resourceOf);
+    await until(() => watches.length > 0);
+    watches[0]!.call.emit("error", { code });
+    list.next.push(list.usually, list.usually, () => page());
+    await hold;
+    assert.deepEqual([watches.length, new Set(list.nodes).size, warnings], [1, 1, []]);
+  });
+}
+
+test("in memory, only a waiter watches, and it gets its slot without a List", async (t) => {
+  const watch = t.mock.method(MemoryIssuer.prototype, "watch");
+  const cluster = MemoryCluster.isolated();
+  const client = cluster.client();
+  t.after(() => client.close());
+  await client.acquireSlot("s", 1, WAIT);
+  assert.equal(watch.mock.callCount(), 0);
+  const hold = client.holdSlot("s", 1, WAIT, resourceOf);
+  await until(() => watch.mock.callCount());
+  const list = t.mock.method(MemoryIssuer.prototype, "list");
+  cluster.revoke("s/slots/0");
+  assert.deepEqual([await hold, list.mock.callCount()], ["s/slots/0", 0]);
 });

@@ -194,3 +194,60 @@ test("after an old node, a resume tries each other one once, and then names the 
   assert.deepEqual([resume.nodes.length, new Set(resume.nodes).size, withdraw.requests], [3, 3, []]);
   assert.equal(await client.resume(TICKET, { ttlMs: TTL_MS }, ({ token }) => token), TOKEN);
 });
+
+test("a renewal of a ticket sets no TTL, is retried, and releases nothing if it fails", async (t) => {
+  const { client, renew, release } = await fakeCluster(t);
+  await assert.rejects(client.renewTicket(JSON.stringify({ ...FIELDS, issuer: "other" })), invalid("ticket"));
+  renew.next.push(failure(status.PERMISSION_DENIED), failure(status.UNAVAILABLE));
+  await assert.rejects(client.renewTicket(TICKET), { code: status.PERMISSION_DENIED });
+  await client.renewTicket(TICKET);
+  await client.close();
+  assert.deepEqual(
+    renew.requests.map(({ items }) => items[0]?.ttlMs),
+    [0n, 0n, 0n],
+  );
+  assert.equal(release.requests.length, 0);
+});
+
+test("a renewal of a ticket is refused as a resume is", async (t) => {
+  const { cluster, client, detached } = inMemory(t);
+  const tickets = {
+    used: await detached("a"),
+    released: await detached("b"),
+    revoked: await detached("c"),
+    unknown: JSON.stringify({ ...FIELDS, issuer: "memory" }),
+  };
+  await client.resume(tickets.used);
+  await client.releaseTicket(tickets.released);
+  cluster.revoke("c");
+  for (const [reason, ticket] of Object.entries(tickets))
+    await assert.rejects(client.renewTicket(ticket), { ...refused(reason), isTemporary: false });
+});
+
+test("an owner is never cut, does not share its lock, and survives a resume", async (t) => {
+  const { client } = inMemory(t);
+  for (const owner of ["", "a/b", " a", "🦀".repeat(45), 7 as unknown as string]) {
+    await assert.rejects(client.hold("a", { owner }, mustNotRun), invalid("owner"));
+    await assert.rejects(client.ticketOf("a", owner), invalid("owner"));
+  }
+  const options = { owner: "🦀".repeat(44), ttlMs: TTL_MS };
+  await client.acquire("a", options);
+  await assert.rejects(client.acquire("a", options), { name: "NotAcquiredError" });
+  const ticket = (await client.ticketOf("a", options.owner))!;
+  await assert.rejects(client.resume(ticket, options), invalid("owner"));
+  const next = await client.resume(ticket, (lease) => client.detach(lease, TTL_MS));
+  assert.equal(await client.ticketOf("a", options.owner), next);
+});
+
+test("only the whole owner finds a ticket", async (t) => {
+  const { cluster, client } = inMemory(t);
+  assert.equal(await client.ticketOf("a", "job:1"), undefined);
+  for (const holder of ["job:1:0123456789", "billing/job:1:abcdef0123"]) {
+    const token = String(cluster.occupy("a", holder));
+    assert.equal(await client.ticketOf("a", "job:1"), JSON.stringify({ ...FIELDS, holder, token, issuer: "memory" }));
+  }
+  for (const holder of ["job:1", "job:1:2", "job:12:0123456789", "job:1:2:0123456789", "a/b/job:1:0123456789"]) {
+    cluster.occupy("a", holder);
+    assert.equal(await client.ticketOf("a", "job:1"), undefined, holder);
+  }
+});

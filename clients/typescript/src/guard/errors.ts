@@ -59,6 +59,10 @@ export class OldSnapshotError extends FencepostError {
       options,
     );
   }
+
+  override get isTemporary(): boolean {
+    return true;
+  }
 }
 
 /** The table of marks does not exist. */

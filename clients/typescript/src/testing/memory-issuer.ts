@@ -42,7 +42,7 @@ export class MemoryIssuer {
   readonly #locks = new Map<string, Lock>();
   /** By token, the oldest first. */
   readonly #ended = new Map<bigint, EndedHow>();
-  readonly #watchers = new Set<{ resource: string; notify: Watcher }>();
+  readonly #watchers = new Set<{ what: v1.WatchRequest["what"]; notify: Watcher }>();
 
   constructor(
     readonly name: string,
@@ -83,7 +83,8 @@ export class MemoryIssuer {
 
   renew(item: v1.RenewItem): MessageInitShape<typeof v1.RenewOutcomeSchema> {
     const lock = this.#find(item);
-    if (!lock) return outcome("unknown", {});
+    const how = this.#ended.get(item.token);
+    if (!lock) return how ? outcome("ended", { how }) : outcome("unknown", {});
     lock.ttlMs = Number(item.ttlMs) || lock.ttlMs;
     this.#startLease(item.resource, lock);
     return outcome("renewed", { leaseMs: BigInt(lock.ttlMs) });
@@ -108,9 +109,8 @@ export class MemoryIssuer {
   }
 
   list(prefix: string): MessageInitShape<typeof v1.ListResponseSchema> {
-    return {
-      grants: [...this.#locks.keys()].filter((name) => name.startsWith(prefix)).map((name) => ({ resource: name })),
-    };
+    const grants = this.#heldBelow(prefix).map((resource) => ({ resource }));
+    return { header: { appliedIndex: this.#indexBelow(prefix) }, grants };
   }
 
   admit({ issuer, resource, token, once }: AdmitRequest): MessageInitShape<typeof AdmitResponseSchema> {
@@ -134,9 +134,11 @@ export class MemoryIssuer {
   }
 
   /** Reports each change. Returns the function that ends this, or nothing if changes after `index` were missed. */
-  watch(resource: string, index: bigint | undefined, notify: Watcher): (() => void) | undefined {
-    if (index !== this.#indexOf(resource)) return undefined;
-    const watcher = { resource, notify };
+  watch({ what, after }: v1.WatchRequest, notify: Watcher): (() => void) | undefined {
+    const index = what.case === "prefix" ? this.#indexBelow(what.value) : this.#indexOf(what.value!);
+    if (after?.index !== index) return undefined;
+    const watcher = { what, notify };
+    notify([]);
     this.#watchers.add(watcher);
     return () => this.#watchers.delete(watcher);
   }
@@ -163,6 +165,15 @@ export class MemoryIssuer {
   /** There is no log, so the token stands for the state of a resource. */
   #indexOf(resource: string): bigint {
     return this.#locks.get(resource)?.token ?? 0n;
+  }
+
+  /** The same for a prefix. Tokens only grow, so other grants have another sum. */
+  #indexBelow(prefix: string): bigint {
+    return this.#heldBelow(prefix).reduce((sum, resource) => sum + this.#indexOf(resource), 0n);
+  }
+
+  #heldBelow(prefix: string): string[] {
+    return [...this.#locks.keys()].filter((resource) => resource.startsWith(prefix));
   }
 
   #find({ resource, holder, token }: GrantKey): Lock | undefined {
@@ -214,8 +225,9 @@ export class MemoryIssuer {
   }
 
   #publish(resource: string, kind: WatchEventKind, { holder, token }: Lock): void {
-    for (const watcher of this.#watchers) {
-      if (watcher.resource === resource) watcher.notify([{ kind, holder, token: { value: token } }]);
+    for (const { what, notify } of this.#watchers) {
+      const matches = what.case === "prefix" ? resource.startsWith(what.value) : resource === what.value;
+      if (matches) notify([{ kind, resource, holder, token: { value: token } }]);
     }
   }
 }

@@ -50,8 +50,7 @@ export class MemoryTransport implements Transport {
     const message: unknown = create<I>(method.input, request());
     const toResponse = (fields: object) => create<O>(method.output, fields as MessageInitShape<O>);
     if (onMessage) {
-      const { what, after } = message as v1.WatchRequest;
-      const stop = this.issuer.watch(what.value!, after?.index, (events) => onMessage(toResponse({ events })));
+      const stop = this.issuer.watch(message as v1.WatchRequest, (events) => onMessage(toResponse({ events })));
       if (!stop) throw new StatusError("a MemoryCluster keeps no history", status.OUT_OF_RANGE);
       let stopListening = () => {};
       const outage = new Promise<never>((_, reject) => {

@@ -98,6 +98,23 @@ test("the first example holds a lock", async () => {
   assert.match(await runModule("", examples("Hold a lock")[0]), /^held with token \d+$/m);
 });
 
+test("the job with a ticket keeps its lock through an error, completes, and refuses a duplicate", async () => {
+  const application = `import assert from "node:assert/strict";
+    const jobId = "job-1";
+    const job = { updateData: (data) => (job.data = data) };
+    const queue = { add: (name, data) => job.updateData(data) };
+    let runs = 0;
+    const importDataset = () => assert.ok(++runs > 1, "try again");`;
+  const failure = `await assert.rejects(processJob(job), /try again/);`;
+  const retry = `assert.equal(current, job.data.ticket);
+    await processJob(job);
+    await assert.rejects(processJob({ data: { ticket } }), { reason: "used" });
+    console.log("runs:", runs, "grant:", (await client.inspect("datasets/7")).grant);`;
+  const [move] = examples("Move a lock to another process");
+  const [renew] = examples("Find and renew a job's lock");
+  assert.match(await runModule("", CLIENT, application, move, failure, renew, retry), /^runs: 2 grant: undefined$/m);
+});
+
 test("the cluster in memory becomes unavailable", async () => {
   const hold = `await client.hold("reports", () => {});`;
   await assert.rejects(runModule("", examples("Test without a cluster")[0], hold), /CallFailedError/);
