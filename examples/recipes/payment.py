@@ -24,6 +24,9 @@ from fencepost.guard.dbapi import fenced
 # The provider promises to remember a key for 24 hours. The last hour is a margin for pauses, slow calls and clocks that differ.
 RETENTION_SECONDS = 23 * 60 * 60
 
+# A holder that is paused in a transaction keeps SQLite locked. The next holder fails after this time.
+BUSY_TIMEOUT_SECONDS = 5
+
 # "refused" is final, as for a declined card. A 429, a 5xx and any unclear answer are "unknown".
 Outcome = Literal["paid", "refused", "unknown"]
 
@@ -145,7 +148,7 @@ def main() -> None:
     arguments = parser.parse_args()
     if not 0 < arguments.cents < 2**63:
         parser.error("cents must be between 1 and 2^63-1")
-    with closing(sqlite3.connect("payments.db")) as db, fencepost.Client() as client:
+    with closing(sqlite3.connect("payments.db", timeout=BUSY_TIMEOUT_SECONDS)) as db, fencepost.Client() as client:
         create_tables(db)
         with client.hold(arguments.lock, ttl=10, wait=60) as lease:
             print(arguments.invoice, Payer(db, lease, DemoProvider()).pay(arguments.invoice, arguments.cents))

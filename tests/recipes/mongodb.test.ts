@@ -139,12 +139,9 @@ test("the transaction overrides the client's read and write concerns", async () 
   assert.equal(commands.at(-1)?.writeConcern?.w, "majority");
 });
 
-test("the server aborts the transaction of a frozen holder, which is then stale", async (t) => {
-  const limit = (seconds: number): Promise<unknown> =>
-    client.db("admin").command({ setParameter: 1, transactionLifetimeLimitSeconds: seconds }, primary);
-  await limit(2);
-  t.after(() => limit(60));
-  for (const hasWritten of [false, true]) {
+// With the default limits, this takes up to 90 s. The driver of the next holder must not give up before then.
+test("the server aborts the transaction of a frozen holder, which is then stale", async () => {
+  async function freeze(hasWritten: boolean): Promise<void> {
     const [db, older, newer] = [await newDatabase(), await nextLease(), await nextLease()];
     const frozen = fenced(db, older, async (session) => {
       if (hasWritten) await append(db, session);
@@ -154,6 +151,7 @@ test("the server aborts the transaction of a frozen holder, which is then stale"
     await assert.rejects(frozen, StaleTokenError);
     assert.deepEqual(await numbers(db), [1]);
   }
+  await Promise.all([freeze(false), freeze(true)]);
 });
 
 test("the retry after a failover checks the token again", async () => {

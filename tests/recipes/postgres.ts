@@ -17,7 +17,7 @@ export function psql(database: string, input: string): void {
 /** Returns the name of a new database with the page's migration. The role of this name has only the documented privileges. */
 export function newDatabase(migration = "migration.sh"): string {
   const name = `bank_${randomBytes(8).toString("hex")}`;
-  psql("postgres", `CREATE DATABASE ${name}; CREATE USER ${name}`);
+  psql("postgres", `CREATE DATABASE ${name}; CREATE USER ${name}; ALTER ROLE ${name} SET lock_timeout = '50s'`);
   psql(
     name,
     `CREATE TABLE accounts (id integer PRIMARY KEY, balance integer NOT NULL);

@@ -71,9 +71,7 @@ class Shop:
         payment.create_tables(self.connect())
 
     def connect(self) -> sqlite3.Connection:
-        db = self.stack.enter_context(closing(sqlite3.connect(self.path, timeout=0)))
-        db.execute("PRAGMA synchronous = OFF")
-        return db
+        return self.stack.enter_context(closing(sqlite3.connect(self.path, timeout=payment.BUSY_TIMEOUT_SECONDS)))
 
     def holder(self, resource: str = "payments") -> payment.Payer:
         """Returns the next holder. Its lock is released at once, so only the guard can stop it."""
@@ -160,7 +158,10 @@ def test_holder_that_is_paused_in_the_call_does_not_pay_twice(shop: Shop, moment
 
 
 @pytest.mark.parametrize("step", ["_insert_if_new", "book"])
-def test_holder_that_is_paused_in_a_transaction_makes_the_next_fail(shop: Shop, step: str) -> None:
+def test_holder_that_is_paused_in_a_transaction_makes_the_next_fail(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, step: str
+) -> None:
+    monkeypatch.setattr(payment, "BUSY_TIMEOUT_SECONDS", 0)
     holder = shop.holder()
     original = getattr(holder, step)
 
