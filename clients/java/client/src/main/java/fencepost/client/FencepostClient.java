@@ -35,6 +35,7 @@ public final class FencepostClient implements AutoCloseable {
   private final Cleanup cleanup;
   private final String holderStart;
   private final String settings;
+  private final SlotCallers slotCallers = new SlotCallers();
 
   /** The holds that are still acquiring. */
   private final Set<Hold> acquiring = ConcurrentHashMap.newKeySet();
@@ -225,7 +226,7 @@ public final class FencepostClient implements AutoCloseable {
         resource,
         options,
         () -> newHolder(options),
-        hold -> new SlotSearch(hold, resource, slots, options).run());
+        hold -> new SlotSearch(hold, slotCallers, resource, slots, options).run());
   }
 
   /** Acquires the locks of several resources if all are free. */

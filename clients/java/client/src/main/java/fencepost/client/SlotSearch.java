@@ -30,13 +30,18 @@ final class SlotSearch {
   private static final int NAME_CHARS_MAX = 148;
 
   private static final HoldOptions QUEUE = HoldOptions.defaults().withTtl(Duration.ofSeconds(5));
-  private static final long PAUSE_MIN_MS = 100;
 
   /** The protocol's limit for one List. */
   private static final int PAGE_SIZE = 1_000;
 
   /** How many races a caller may lose before it queues, where it cannot starve. */
   private static final int ARRIVAL_TRIES = 4;
+
+  /** With more callers of one client for each slot, a caller queues after its first lost race. */
+  private static final int BURST_PER_SLOT = 16;
+
+  /** The shortest pause of a waiter, for each time that the callers ahead can fill all slots. */
+  private static final long PAUSE_PER_ROUND_MS = 100;
 
   /** The longest pause of a waiter, for each caller ahead of it. */
   private static final long PAUSE_PER_CALLER_MAX_MS = 1_000;
@@ -46,6 +51,7 @@ final class SlotSearch {
 
   private final Calls calls;
   private final Hold hold;
+  private final SlotCallers own;
   private final String name;
   private final String prefix;
   private final String queue;
@@ -61,8 +67,9 @@ final class SlotSearch {
   /** The request for the queue lock. Null until the caller queues. */
   private BackgroundAcquisition turn;
 
-  SlotSearch(Hold hold, String name, int slots, HoldOptions options) {
+  SlotSearch(Hold hold, SlotCallers own, String name, int slots, HoldOptions options) {
     this.hold = hold;
+    this.own = own;
     calls = hold.calls;
     this.name = name;
     this.slots = slots;
@@ -86,10 +93,7 @@ final class SlotSearch {
   }
 
   Lease run() throws NotAcquiredException, InterruptedException {
-    Optional<Lease> slot = options.waitMs > 0 ? tryOnArrival() : tryWithoutWait();
-    if (slot.isEmpty() && options.waitMs > 0) {
-      slot = waitForSlot();
-    }
+    Optional<Lease> slot = options.waitMs > 0 ? findOrWait() : tryWithoutWait();
     Lease lease = slot.orElseThrow(() -> NotAcquiredException.noSlot(name, this::isSlot, hold));
     try {
       lease.check();
@@ -111,10 +115,24 @@ final class SlotSearch {
     return look.othersWait ? Optional.empty() : trySlots(look.spare);
   }
 
+  private Optional<Lease> findOrWait() throws InterruptedException {
+    own.arrive(name, hold);
+    try {
+      Optional<Lease> slot = tryOnArrival();
+      return slot.isPresent() ? slot : waitForSlot();
+    } finally {
+      own.leave(name, hold);
+    }
+  }
+
   /** Tries the lowest spare slot, and random ones after it has lost a race. */
   private Optional<Lease> tryOnArrival() throws InterruptedException {
     Optional<Lease> slot = Optional.empty();
     for (int lost = 0; lost < ARRIVAL_TRIES && slot.isEmpty(); lost++) {
+      boolean lostInBurst = lost > 0 && own.searching(name) > BURST_PER_SLOT * slots;
+      if (lostInBurst || own.ahead(name, hold) >= slots) {
+        break;
+      }
       Look look = look(0);
       List<String> spare =
           look.othersWait && !look.spare.isEmpty() ? look(countAhead()).spare : look.spare;
@@ -128,6 +146,7 @@ final class SlotSearch {
   }
 
   private Optional<Lease> waitForSlot() throws InterruptedException {
+    own.joinQueue(name, hold);
     HoldOptions rest = QUEUE.withWait(Duration.ofMillis(waitEnd.remainingMs()));
     turn = new BackgroundAcquisition(new Acquisition(hold, queue, rest));
     Optional<Lease> slot;
@@ -156,10 +175,11 @@ final class SlotSearch {
   private Optional<Lease> pollBehindOthers() throws InterruptedException {
     Moment joined = calls.now();
     int mostAhead = 1;
-    long pauseMs = PAUSE_MIN_MS;
+    long pauseMs = shortestPauseMs(own.ahead(name, hold));
     Optional<Lease> slot = Optional.empty();
     while (slot.isEmpty() && !turn.awaitEnd(pauseMs)) {
-      int ahead = countAhead();
+      int ownAhead = own.ahead(name, hold);
+      int ahead = ownAhead >= slots ? ownAhead : countAhead();
       try {
         slot = trySlots(look(ahead).spare);
       } catch (CallFailedException e) {
@@ -170,9 +190,14 @@ final class SlotSearch {
       }
       mostAhead = Math.max(mostAhead, ahead);
       pauseMs = joined.elapsedMs() / 2 * ahead / mostAhead;
-      pauseMs = Math.max(PAUSE_MIN_MS, Math.min(pauseMs, ahead * PAUSE_PER_CALLER_MAX_MS));
+      pauseMs =
+          Math.max(shortestPauseMs(ahead), Math.min(pauseMs, ahead * PAUSE_PER_CALLER_MAX_MS));
     }
     return slot;
+  }
+
+  private long shortestPauseMs(int ahead) {
+    return PAUSE_PER_ROUND_MS * Math.max(1, ahead / slots);
   }
 
   private Optional<Lease> waitAsFirst() throws InterruptedException {

@@ -14,6 +14,8 @@ import fencepost.guard.InvalidArgumentException;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.AcquireResponse;
 import fencepost.v1.IssuerOuterClass.Held;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
+import fencepost.v1.IssuerOuterClass.InspectResponse;
 import fencepost.v1.IssuerOuterClass.ListRequest;
 import fencepost.v1.IssuerOuterClass.ListResponse;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
@@ -340,5 +342,36 @@ class SlotsTest {
     first.close();
     waiter.get().check();
     assertEquals(1, cluster.requests(WatchRequest.class).size());
+  }
+
+  @Test
+  void waiterBehindItsOwnClientOnlyQueues() throws Exception {
+    cluster.script =
+        call -> {
+          if (call.request() instanceof InspectRequest) {
+            return InspectResponse.newBuilder().setPosition(10_000); // a pause of 1,000 s
+          } else if (call.request() instanceof ListRequest) {
+            return page("queue", "0");
+          }
+          return call.request() instanceof AcquireRequest ? FakeCluster.SILENCE : null;
+        };
+    Thread first = Threads.daemon("waiter", waiter);
+    first.start();
+    eventually(() -> !cluster.requests(InspectRequest.class).isEmpty());
+    int listsOfFirst = lists();
+    var brief = LONG.withWait(Duration.ofMillis(600)).withTimeout(Duration.ofMillis(1));
+    assertThrows(CallFailedException.class, () -> client.holdSlot("s", 1, brief));
+    assertEquals(listsOfFirst, lists());
+    assertEquals(1, cluster.requests(InspectRequest.class).size());
+
+    // Callers that have left no longer send others to the queue.
+    first.interrupt();
+    first.join();
+    cluster.on(
+        AcquireRequest.class, it -> it.getResource().equals(QUEUE) ? FakeCluster.SILENCE : null);
+    String holder = client.holdSlot("s", 1, LONG).holder();
+    assertTrue(
+        cluster.requests(AcquireRequest.class).stream()
+            .noneMatch(it -> it.getHolder().equals(holder) && it.getResource().equals(QUEUE)));
   }
 }
