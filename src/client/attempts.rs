@@ -5,6 +5,7 @@ use super::backoff::BackoffReason;
 use super::clock::BootInstant;
 use super::error::{Cause, Error, ErrorKind, NextStep};
 use super::method::RetryPolicy;
+use fencepost_proto::failure::Reason;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -16,6 +17,9 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// A round that took longer than this was a wait in the queue, and not a failure of all nodes.
 const ROUND_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A healthy node may end a waiting call of this age, to see whether its process still runs.
+const RECALL_AGE_MIN: Duration = Duration::from_secs(1);
 
 /// How often a waiting call logs that no node can process it.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -35,6 +39,8 @@ pub(crate) struct Attempts {
     retry_policy: RetryPolicy,
     started: BootInstant,
     deadline: BootInstant,
+    /// The limit for the timeout of the first attempt.
+    patience: Duration,
     pub(crate) count: u32,
     /// Attempts that timed out. Each doubles the timeout of the next one.
     unanswered: u32,
@@ -71,6 +77,7 @@ impl Attempts {
             retry_policy,
             started: now,
             deadline: now.plus(timeout),
+            patience: Duration::MAX,
             count: 0,
             unanswered: 0,
             rounds: 0,
@@ -94,6 +101,12 @@ impl Attempts {
         let limit = wait.saturating_add(wait / 256);
         self.deadline = self.deadline.plus(limit);
         self.wait_deadline = (!wait.is_zero()).then(|| self.started.plus(limit));
+        self
+    }
+
+    /// Gives the first attempt at most this time.
+    pub(crate) fn with_patience(mut self, patience: Duration) -> Self {
+        self.patience = patience;
         self
     }
 
@@ -123,7 +136,7 @@ impl Attempts {
             RetryPolicy::SlowIdempotent => {
                 attempt_timeout.max(self.deadline.since(self.started) / 2)
             }
-            _ => attempt_timeout,
+            _ => attempt_timeout.min(self.patience),
         };
         let doubled = first.saturating_mul(1 << self.unanswered.min(10));
         // A call in the queue gets no response until its wait ends.
@@ -142,6 +155,17 @@ impl Attempts {
         let is_reported = matches!(error.cause, Cause::NodeError { .. });
         if is_reported && error.outcome_unknown && took >= timeout / 2 {
             self.unanswered += 1;
+        }
+    }
+
+    /// Keeps the time that an attempt has spent in the queue from counting as an outage, if its node has then asked for a
+    /// retry.
+    pub(crate) fn record_wait(&mut self, cause: &Cause, sent: BootInstant, now: BootInstant) {
+        let retry = Reason::UnknownOutcome.name();
+        if matches!(cause, Cause::NodeError { reason, .. } if *reason == retry)
+            && now.since(sent) >= RECALL_AGE_MIN
+        {
+            self.failing_since = now;
         }
     }
 
@@ -429,6 +453,29 @@ mod tests {
         assert_eq!(warnings(&mut waiting, 3_609..3_620), [3_610]);
         let mut short = attempts(RetryPolicy::Idempotent);
         assert!(warnings(&mut short, 0..100).is_empty());
+    }
+
+    #[test]
+    fn a_waiter_that_is_recalled_again_and_again_does_not_warn() {
+        let limit = Duration::from_secs(10);
+        for (reason, took, is_outage) in [
+            (Reason::UnknownOutcome, limit / 2, false),
+            (Reason::UnknownOutcome, limit / 20, true),
+            (Reason::NoLeader, limit / 2, true),
+        ] {
+            let cause = Cause::NodeError {
+                address: address(),
+                reason: reason.name(),
+                message: String::new(),
+            };
+            let mut waiting = attempts(RetryPolicy::Idempotent).with_wait(limit * 1_000);
+            let warns = (1..30).any(|round| {
+                let now = START.plus(took * round);
+                waiting.record_wait(&cause, now.minus(took), now);
+                waiting.is_warning_due(now, limit)
+            });
+            assert_eq!(warns, is_outage, "{reason:?} after {took:?}");
+        }
     }
 
     #[test]

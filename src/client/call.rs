@@ -70,6 +70,7 @@ impl Shared {
                 Err(error) => {
                     let now = self.clock.now();
                     attempts.record_duration(&error, now.since(sent), timeout);
+                    attempts.record_wait(&error.cause, sent, now);
                     if let Some(kind) = attempts.record_failure(address, error) {
                         return Err(self.error(attempts, kind));
                     }

@@ -7,6 +7,7 @@ use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::{Token, TokenValue};
 use fencepost_proto::{convert, v1};
 
+use super::cursor::Cursor;
 use super::outcome::{EndedGrant, HeldBy, Inspection, LiveGrant};
 use super::status::{Leader, Member, NodeStatus, Role};
 
@@ -140,5 +141,14 @@ pub(super) fn node_status(wire: v1::StatusResponse) -> Result<NodeStatus, Decode
         members: wire.members.into_iter().map(member).collect(),
         version: wire.version,
         uptime: Duration::from_millis(wire.uptime_ms),
+    })
+}
+
+/// The position of the state that a read has returned.
+pub(super) fn cursor(header: Option<v1::ResponseHeader>) -> Result<Cursor, DecodeError> {
+    let header = required(header, "header")?;
+    Ok(Cursor {
+        cluster: header.cluster_id.parse()?,
+        index: header.applied_index,
     })
 }

@@ -209,6 +209,13 @@ impl Error {
         }
     }
 
+    /// Returns whether the same job can succeed if it runs again later: after an outage, a timeout or overload, or at a
+    /// limit. Unlike [`may_retry`](Self::may_retry), it is always false if the nodes are [too old](Self::is_unsupported).
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        self.may_retry() && !self.is_unsupported()
+    }
+
     /// Returns whether the call can have had an effect, or can still have one later. False only if it certainly
     /// had none.
     #[must_use]

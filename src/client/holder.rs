@@ -9,7 +9,7 @@ use std::env;
 use fencepost_core::limits::{CALLER_CHARS_MAX, HOLDER_CHARS_MAX};
 use fencepost_core::resource::Holder;
 
-use super::Client;
+use super::{Client, Error};
 
 /// The length of the end of a name, in hexadecimal digits.
 const SUFFIX_DIGITS: usize = 10;
@@ -43,6 +43,28 @@ impl Client {
 pub fn process_holder(pid: u32, suffix: u128) -> Holder {
     let (user, host) = user_and_host();
     with_suffix(&process_name(&user, &host, pid), suffix)
+}
+
+/// Checks the argument `owner` of `operation`. It must fit into a holder name, and must not look like a caller's prefix.
+pub(crate) fn parse_owner(operation: &'static str, owner: &str) -> Result<Holder, Error> {
+    match Holder::new(owner) {
+        Ok(name) if owner.chars().count() <= START_CHARS_MAX && !owner.contains('/') => Ok(name),
+        _ => {
+            let limit = format!(
+                "it needs 1 to {START_CHARS_MAX} characters, with no slash, no control character and no blank at either end"
+            );
+            Err(Error::invalid(operation, "owner", limit))
+        }
+    }
+}
+
+/// Returns a holder name without the caller's prefix and the random end; `None` if it has no such end.
+pub(crate) fn owner_of(holder: &Holder) -> Option<&str> {
+    let name = holder.as_str();
+    let name = name.split_once('/').map_or(name, |(_caller, name)| name);
+    let (owner, suffix) = name.rsplit_once(':')?;
+    let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    (suffix.len() == SUFFIX_DIGITS && suffix.bytes().all(is_digit)).then_some(owner)
 }
 
 #[cfg(unix)]

@@ -5,6 +5,7 @@ use fencepost_proto::v1;
 
 use super::Client;
 use super::convert;
+use super::cursor::Cursor;
 use super::error::Error;
 use super::method::{Inspect, List};
 use super::outcome::{Inspection, LiveGrant};
@@ -67,6 +68,17 @@ impl Client {
         page_size: u32,
         page_token: Option<&str>,
     ) -> Result<Page, Error> {
+        let listed = self.list_with_cursor(prefix, page_size, page_token).await;
+        listed.map(|(page, _)| page)
+    }
+
+    /// Also returns the position from which a watch reports all later changes.
+    pub(crate) async fn list_with_cursor(
+        &self,
+        prefix: &str,
+        page_size: u32,
+        page_token: Option<&str>,
+    ) -> Result<(Page, Cursor), Error> {
         let request = v1::ListRequest {
             prefix: prefix.to_owned(),
             page_size,
@@ -74,10 +86,11 @@ impl Client {
         };
         let decode = |response: v1::ListResponse| {
             let grants = response.grants.into_iter().map(convert::grant);
-            Ok(Page {
+            let page = Page {
                 grants: grants.collect::<Result<_, _>>()?,
                 next: convert::next_page(response.next_page_token),
-            })
+            };
+            Ok((page, convert::cursor(response.header)?))
         };
         self.call::<List, _>(request, decode).await
     }

@@ -25,8 +25,15 @@ impl Client {
     ///
     /// A failure says nothing about any of the grants. Renew them again: the call is safe to repeat.
     pub async fn renew(&self, renewals: &[Renewal]) -> Result<Vec<RenewOutcome>, Error> {
+        self.renew_with(self.attempts::<Renew>(), renewals).await
+    }
+
+    pub(super) async fn renew_with(
+        &self,
+        mut attempts: Attempts,
+        renewals: &[Renewal],
+    ) -> Result<Vec<RenewOutcome>, Error> {
         self.renewer.record_ttls(self.now(), renewals);
-        let mut attempts = self.attempts::<Renew>();
         let request = |_| renew_request(renewals);
         let answer = self.shared.call::<Renew>(&mut attempts, request).await?;
         let mut outcomes = self.decode_renewals(&attempts, renewals, answer)?;

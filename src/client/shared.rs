@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use super::attempts::Attempts;
 use super::cleanup::Cleanup;
@@ -12,6 +12,7 @@ use super::clock::Clock;
 use super::connections::Connections;
 use super::error::{Cause, Error, ErrorKind};
 use super::events::EventQueue;
+use super::hold::{SLOT_WATCHES_MAX, SlotCallers};
 use super::known_cluster::{ClusterConflict, KnownCluster};
 use super::log::Log;
 use super::members::{MemberLists, MemberReads};
@@ -34,6 +35,9 @@ pub(crate) struct Shared {
     pub(crate) grace: Arc<tokio::sync::Mutex<()>>,
     pub(crate) member_reads: MemberReads,
     pub(crate) cleanup: Cleanup,
+    pub(crate) slot_callers: SlotCallers,
+    /// Has a permit for each further semaphore that the client may watch.
+    pub(crate) slot_watches: Semaphore,
     pub(crate) log: Log,
     /// `None` without a listener.
     pub(crate) events: Option<Arc<EventQueue>>,
@@ -62,6 +66,8 @@ impl Shared {
     ) -> Self {
         Self {
             cleanup: Cleanup::new(options.timeout),
+            slot_callers: SlotCallers::default(),
+            slot_watches: Semaphore::new(SLOT_WATCHES_MAX),
             log: Log::default(),
             options,
             clock,

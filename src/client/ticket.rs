@@ -3,13 +3,15 @@
 use std::fmt;
 use std::str::FromStr;
 
-use fencepost_core::resource::Holder;
+use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::sequencer::Sequencer;
+use fencepost_proto::v1;
 use serde_json::{Map, Value};
 
 use super::attempts::Attempts;
-use super::method::Release;
-use super::{Client, Error, ReleaseOutcome, Renewal};
+use super::holder::{owner_of, parse_owner};
+use super::method::{Inspect, Release, Renew};
+use super::{Client, Error, ReleaseOutcome, RenewOutcome, Renewal, ResumeError, convert};
 
 /// The longest ticket that the client reads. One with the longest names has about 1 KiB.
 const BYTES_MAX: usize = 4096;
@@ -37,6 +39,16 @@ impl Ticket {
     #[must_use]
     pub fn new(sequencer: Sequencer, holder: Holder) -> Self {
         Self { sequencer, holder }
+    }
+
+    /// Names the grant, and keeps its TTL.
+    fn renewal(&self) -> Renewal {
+        Renewal {
+            resource: self.sequencer.resource.clone(),
+            holder: self.holder.clone(),
+            token: self.sequencer.token,
+            ttl: None,
+        }
     }
 
     /// Parses the argument of `operation`.
@@ -92,6 +104,60 @@ fn field<T: FromStr<Err: fmt::Display>>(
 }
 
 impl Client {
+    /// Keeps a [ticket](crate::HeldLock::detach) valid for another `keep`, counted from now. The ticket stays the same, so
+    /// the call is safe to repeat. Neither a failure nor dropping the future releases the lock.
+    ///
+    /// # Errors
+    ///
+    /// As for [`resume`](Self::resume): [`ResumeError::Refused`] if the ticket was used or has ended, and
+    /// [`ResumeError::Failed`] if it is damaged or from another issuer, or if no node answers.
+    pub async fn renew_ticket(&self, ticket: &str) -> Result<(), ResumeError> {
+        let mut attempts = self.attempts::<Renew>();
+        let ticket = Ticket::from_argument(attempts.operation, ticket)?;
+        self.check_issuer(&ticket, &mut attempts).await?;
+        let how = match self.renew_with(attempts, &[ticket.renewal()]).await?[0] {
+            RenewOutcome::Renewed { .. } => return Ok(()),
+            RenewOutcome::Ended(ended) => Some(ended.how),
+            RenewOutcome::Unknown => None,
+        };
+        Err(ResumeError::refused(&ticket.sequencer.resource, how))
+    }
+
+    /// Returns a ticket for the lock on `resource` if it has this [owner](crate::Hold::owner). Returns `None` if the
+    /// resource is free or has another holder.
+    ///
+    /// Use it to [renew](Self::renew_ticket) or [release](Self::release_ticket) the lock of a job, or to recover a lost
+    /// ticket. It also finds the lock of a running worker, and **resuming that ticket evicts the worker**. Use a new owner
+    /// for each job: otherwise, a repeated release could free the lock of a later one.
+    ///
+    /// # Errors
+    ///
+    /// If `owner` is not valid, or if the resource cannot be [inspected](Self::inspect). A failed call had no effect.
+    pub async fn ticket_of(
+        &self,
+        resource: &ResourceName,
+        owner: &str,
+    ) -> Result<Option<String>, Error> {
+        parse_owner("ticket_of", owner)?;
+        let request = v1::InspectRequest {
+            resource: resource.to_string(),
+            ..v1::InspectRequest::default()
+        };
+        let decode = |response: v1::InspectResponse| {
+            let grant = response.grant.map(convert::grant).transpose()?;
+            let Some(grant) = grant.filter(|it| owner_of(&it.holder) == Some(owner)) else {
+                return Ok(None);
+            };
+            let sequencer = Sequencer {
+                issuer: convert::required(self.issuer(), "issuer")?,
+                resource: grant.resource,
+                token: grant.token.value(),
+            };
+            Ok(Some(Ticket::new(sequencer, grant.holder).to_string()))
+        };
+        self.call::<Inspect, _>(request, decode).await
+    }
+
     /// Gives a [ticket](crate::HeldLock::detach) up, so that the resource is free before the ticket expires. Returns
     /// whether the ticket is released, by this call or an earlier one. A ticket that was resumed or has expired gives
     /// false, and the current holder keeps its lock.
@@ -109,13 +175,7 @@ impl Client {
         let mut attempts = self.attempts::<Release>();
         let ticket = Ticket::from_argument(attempts.operation, ticket)?;
         self.check_issuer(&ticket, &mut attempts).await?;
-        let grant = Renewal {
-            resource: ticket.sequencer.resource,
-            holder: ticket.holder,
-            token: ticket.sequencer.token,
-            ttl: None,
-        };
-        self.release_within(&grant, attempts.remaining(self.now()))
+        self.release_within(&ticket.renewal(), attempts.remaining(self.now()))
             .await
     }
 

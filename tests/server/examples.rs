@@ -141,6 +141,23 @@ async fn release_a_ticket() -> Outcome {
 }
 
 #[tokio::test]
+async fn find_and_renew_a_ticket() -> Outcome {
+    let (_nodes, client) = start().await;
+    let dataset = "datasets/7".parse()?;
+    let mut lock = client.hold(&dataset).owner("job-42").await?;
+    let ticket = lock.detach(Ttl::from_ms(600_000)?).await?;
+
+    // Another process knows only the id of the job.
+    let found = client.ticket_of(&dataset, "job-42").await?;
+    client.renew_ticket(&found.ok_or("no lock")?).await?;
+
+    let _resumed = client.resume(&ticket).await?; // The renewal has not used the ticket up.
+    let refusal = client.renew_ticket(&ticket).await.unwrap_err();
+    assert!(!refusal.is_temporary());
+    Ok(())
+}
+
+#[tokio::test]
 async fn minimum_hold() -> Outcome {
     let (_nodes, client) = start().await;
     let (job, minimum) = ("jobs/report".parse()?, Ttl::try_from(5 * MINUTE)?);

@@ -4,6 +4,8 @@ use fencepost_core::grant::Ttl;
 
 use super::handle::{HeldLock, Ownership};
 use super::lost::{LockLost, LossReason};
+use super::schedule::longest_resend_delay;
+use crate::method::Renew;
 use crate::{Error, RenewOutcome, Renewal, Ticket};
 
 /// Why a lock was not [detached](HeldLock::detach).
@@ -16,6 +18,18 @@ pub enum DetachError {
     /// This lock cannot be detached, or the call has failed.
     #[error(transparent)]
     Failed(#[from] Error),
+}
+
+impl DetachError {
+    /// Returns whether the same job can succeed if it runs again later, with a new hold. Only a
+    /// [failed call](Error::is_temporary) can be permanent.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Self::Lost(_) => true,
+            Self::Failed(error) => error.is_temporary(),
+        }
+    }
 }
 
 impl HeldLock {
@@ -66,7 +80,10 @@ impl HeldLock {
             ttl: Some(keep),
             ..lock.grant().renewal()
         }];
-        let outcomes = lock.client.renew(&renewals).await;
+        // A silent node must leave time to reach another one before the lease ends.
+        let patience = longest_resend_delay(lock.lease.state(lock.client.now()).lease);
+        let attempts = lock.client.attempts::<Renew>().with_patience(patience);
+        let outcomes = lock.client.renew_with(attempts, &renewals).await;
         let outcomes = outcomes.map_err(|error| error.for_operation("detach", false))?;
         let reason = match outcomes[0] {
             RenewOutcome::Renewed { .. } => {

@@ -61,6 +61,16 @@ pub(super) fn unclaimed(client: &Client, renewal: Option<&Error>) -> Error {
 }
 
 impl HoldError {
+    /// Returns whether the same job can succeed if it runs again later. Only a [failed call](Error::is_temporary) can be
+    /// permanent.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Self::HeldByOther { .. } | Self::Ended { .. } | Self::LeftQueue { .. } => true,
+            Self::Failed(error) => error.is_temporary(),
+        }
+    }
+
     /// The error for a lock that was lost before the caller received it.
     pub(super) fn ended_early(lost: LockLost) -> Self {
         let how = match lost.reason {

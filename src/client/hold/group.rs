@@ -1,20 +1,23 @@
 //! Several resources, held together.
 //!
-//! The client acquires them one after the other, in the order of their UTF-8 bytes. Clients in all languages use this
-//! order, so no two such holds wait for each other.
+//! Clients in all languages sort them by their UTF-8 bytes. A hold waits for a resource only while it has none of the later
+//! ones, so no two such holds wait for each other.
+//!
+//! A hold with a wait acquires the first resource, where competitors for the same set queue, and then tries all others at
+//! once. If one of them is refused, it gives the later ones back, and continues one after the other.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::pin::Pin;
 use std::time::Duration;
 
 use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
-use futures_util::future::{join_all, select_all};
+use futures_util::future::{join_all, select_all, try_join_all};
 
-use super::{HeldLock, HoldError, HolderChoice, LockLost, PendingHold};
+use super::{HeldLock, Hold, HoldError, HolderChoice, LockLost, PendingHold};
 use crate::cleanup::BRIEF_WAIT;
-use crate::{Client, Error, ReleaseOutcome};
+use crate::{BootInstant, Client, Error, ErrorKind, ReleaseOutcome};
 
 /// The most resources of one hold. It blocks each of them while it acquires the later ones.
 const RESOURCES_MAX: usize = 64;
@@ -75,37 +78,46 @@ impl Client {
 }
 
 impl HoldAll {
-    /// The duration of each lease; see [`Hold::ttl`](super::Hold::ttl).
+    /// The duration of each lease; see [`Hold::ttl`].
     pub fn ttl(mut self, ttl: Ttl) -> Self {
         self.ttl = ttl;
         self
     }
 
     /// Waits for at most `wait` for all resources together, up to 24 h. Zero, the default, does not wait.
+    ///
+    /// With a wait, any number of free resources takes two round trips. Without one, and for a
+    /// [take-over](Self::take_over), each resource takes one.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;
         self
     }
 
-    /// Keeps all resources for at least this time, if it gets all; see [`Hold::at_least`](super::Hold::at_least).
+    /// Keeps all resources for at least this time, if it gets all; see [`Hold::at_least`].
     pub fn at_least(mut self, minimum: Ttl) -> Self {
         self.at_least = Some(minimum);
         self
     }
 
-    /// Replaces the timeout of the client for this hold; see [`Hold::timeout`](super::Hold::timeout).
+    /// Replaces the timeout of the client for this hold; see [`Hold::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.client.set_timeout(timeout);
         self
     }
 
-    /// Begins the holder name with `name`; see [`Hold::named`](super::Hold::named).
+    /// Begins the holder name with `name`; see [`Hold::named`].
     pub fn named(mut self, name: &Holder) -> Self {
         self.holder = HolderChoice::Unique(Some(name.clone()));
         self
     }
 
-    /// Acquires the resources as exactly `holder`; see [`Hold::take_over`](super::Hold::take_over).
+    /// Names the owner of all locks; see [`Hold::owner`].
+    pub fn owner(mut self, owner: &str) -> Self {
+        self.holder = HolderChoice::Owner(owner.to_owned());
+        self
+    }
+
+    /// Acquires the resources as exactly `holder`; see [`Hold::take_over`].
     pub fn take_over(mut self, holder: &Holder) -> Self {
         self.holder = HolderChoice::TakeOver(holder.clone());
         self
@@ -134,20 +146,103 @@ impl HoldAll {
     }
 
     async fn acquire_into(&self, held: &mut HeldLocks) -> Result<(), HoldError> {
-        let holder = self.holder.choose(&self.client);
-        let (start, mut wait) = (self.client.now(), self.wait);
-        for resource in &self.resources {
-            let mut hold = self.client.hold(resource).ttl(self.ttl).wait(wait);
-            hold.at_least = self.at_least;
+        let holder = self.holder.choose(&self.client)?;
+        let (start, mut granted) = (self.client.now(), VecDeque::new());
+        for (index, resource) in self.resources.iter().enumerate() {
             let pending = PendingHold::new(&self.client, resource, || start);
-            let result = held.while_held(hold.acquire(&holder)).await;
+            let mut hold = self.hold(&self.client, resource);
+            let acquire = async {
+                if index == 1 && self.may_try_together(start) {
+                    granted = self.try_together(&holder, start).await?;
+                }
+                if let Some(lock) = granted.pop_front() {
+                    return Ok(lock);
+                }
+                hold.wait = match index {
+                    0 => self.wait,
+                    _ => self.remaining(start),
+                };
+                hold.acquire(&holder).await
+            };
+            let result = held.while_held(acquire).await;
             let result = result.map_err(HoldError::ended_early).flatten();
             hold.warn_if_nested(&result, || hold.is_held_here(&holder));
             pending.end(&result);
             held.locks.push(result?);
-            wait = self.wait.saturating_sub(self.client.now().since(start));
         }
         held.check().map_err(HoldError::ended_early)
+    }
+
+    /// Without a wait, two overlapping holds could both fail. A take-over could end a grant only to give its resource back.
+    fn may_try_together(&self, start: BootInstant) -> bool {
+        self.resources.len() > 2
+            && !self.remaining(start).is_zero()
+            && !matches!(self.holder, HolderChoice::TakeOver(_))
+    }
+
+    /// Tries all resources but the first, without a wait. Returns the locks before the first refusal, once the later ones
+    /// are released.
+    async fn try_together(
+        &self,
+        holder: &Holder,
+        start: BootInstant,
+    ) -> Result<VecDeque<HeldLock>, HoldError> {
+        let others = self.resources.iter().skip(1);
+        let tries = others.map(|resource| self.try_one(resource, holder, start));
+        let mut locks = try_join_all(tries).await?.into_iter();
+        let kept = locks.by_ref().map_while(|lock| lock).collect();
+        let later: Vec<_> = locks.flatten().collect();
+        try_join_all(later.into_iter().map(|lock| self.give_back(lock, start))).await?;
+        Ok(kept)
+    }
+
+    /// Returns `None` if the resource must be requested again, in its turn.
+    async fn try_one(
+        &self,
+        resource: &ResourceName,
+        holder: &Holder,
+        start: BootInstant,
+    ) -> Result<Option<HeldLock>, HoldError> {
+        // The call outlasts an outage for as long as a waiting one would.
+        let mut patient = self.client.clone();
+        patient.set_timeout(self.client.timeout.saturating_add(self.remaining(start)));
+        match self.hold(&patient, resource).acquire(holder).await {
+            Ok(mut lock) => {
+                lock.client.set_timeout(self.client.timeout);
+                Ok(Some(lock))
+            }
+            Err(error) if error.is_refusal() => Ok(None),
+            // A caller's limit may have room later. Any other cause is then reported for the right resource.
+            Err(HoldError::Failed(error))
+                if !error.can_have_had_effect() && *error.kind() != ErrorKind::Unavailable =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Releases a lock that the application has not seen, so it has no events and no minimum hold.
+    async fn give_back(&self, lock: HeldLock, start: BootInstant) -> Result<ReleaseOutcome, Error> {
+        let grant = lock.grant().renewal();
+        let result = match (lock.release().await, self.remaining(start)) {
+            (Err(error), wait) if error.may_retry() && !wait.is_zero() => {
+                self.client.release_within(&grant, wait).await
+            }
+            (result, _) => result,
+        };
+        result.map_err(|error| error.for_operation("acquire", true))
+    }
+
+    /// A hold of one resource, without a wait.
+    fn hold(&self, client: &Client, resource: &ResourceName) -> Hold {
+        let mut hold = client.hold(resource).ttl(self.ttl);
+        hold.at_least = self.at_least;
+        hold
+    }
+
+    fn remaining(&self, start: BootInstant) -> Duration {
+        self.wait.saturating_sub(self.client.now().since(start))
     }
 }
 

@@ -8,7 +8,7 @@ use crate::backoff::RETRY_DELAY;
 use crate::convert;
 use crate::error::{Error, ErrorKind};
 use crate::method::Inspect;
-use crate::{Change, Client, Cursor, EventBatch, Watch, WatchOptions};
+use crate::{Change, Client, EventBatch, Watch, WatchOptions};
 
 /// The holder of a resource, with its token.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,11 +94,7 @@ impl Holders {
             ..v1::InspectRequest::default()
         };
         let decode = |response: v1::InspectResponse| {
-            let header = convert::required(response.header, "header")?;
-            let cursor = Cursor {
-                cluster: header.cluster_id.parse()?,
-                index: header.applied_index,
-            };
+            let cursor = convert::cursor(response.header)?;
             Ok((cursor, response.grant.map(convert::grant).transpose()?))
         };
         let (cursor, grant) = client.call::<Inspect, _>(request, decode).await?;

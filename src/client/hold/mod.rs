@@ -12,6 +12,8 @@ mod renewer;
 mod resume;
 mod schedule;
 mod sent_ttls;
+mod slot_callers;
+mod slot_watch;
 mod slots;
 
 pub use detach::DetachError;
@@ -22,6 +24,8 @@ pub use holders::{CurrentHolder, Holders};
 pub use lost::{LockLost, LossReason};
 pub(super) use renewer::Renewer;
 pub use resume::{Resume, ResumeError, TicketRefused, TicketRefusedReason};
+pub(super) use slot_callers::SlotCallers;
+pub(super) use slot_watch::SLOT_WATCHES_MAX;
 pub use slots::HoldSlot;
 
 use std::fmt;
@@ -35,6 +39,7 @@ use tracing::{info, warn};
 
 use super::cleanup::BRIEF_WAIT;
 use super::clock::BootInstant;
+use super::holder::parse_owner;
 use super::outcome::{AcquireOutcome, AcquiredGrant};
 use super::{Client, Error};
 use error::{ClaimError, unclaimed};
@@ -66,16 +71,19 @@ pub struct Hold {
 enum HolderChoice {
     /// A new name for each hold, which begins with this one.
     Unique(Option<Holder>),
+    /// The same, but the start is refused if it does not fit.
+    Owner(String),
     /// Exactly this name.
     TakeOver(Holder),
 }
 
 impl HolderChoice {
-    fn choose(&self, client: &Client) -> Holder {
-        match self {
+    fn choose(&self, client: &Client) -> Result<Holder, Error> {
+        Ok(match self {
             Self::Unique(name) => client.unique_holder(name.as_ref()),
+            Self::Owner(owner) => client.unique_holder(Some(&parse_owner("hold", owner)?)),
             Self::TakeOver(holder) => holder.clone(),
-        }
+        })
     }
 }
 
@@ -167,6 +175,16 @@ impl Hold {
         self
     }
 
+    /// Names the owner of the lock, such as the id of a job, so that another process can find the lock with
+    /// [`Client::ticket_of`]. Two holds with one owner still exclude each other, and a resumed lock keeps its owner.
+    ///
+    /// The owner begins the holder name, so this replaces [`named`](Self::named) and [`take_over`](Self::take_over). The
+    /// hold fails unless it is a valid holder name of at most 44 characters, without a slash.
+    pub fn owner(mut self, owner: &str) -> Self {
+        self.holder = HolderChoice::Owner(owner.to_owned());
+        self
+    }
+
     /// Acquires the resource as exactly `holder`. If this holder already has the resource, the new grant
     /// supersedes the old one.
     ///
@@ -205,7 +223,7 @@ impl Hold {
 
     async fn acquire_until_held(&self) -> Result<HeldLock, Error> {
         // All attempts have the same name, so that a later one takes over a grant whose response was lost.
-        let holder = self.choose_holder();
+        let holder = self.choose_holder()?;
         let mut next_warning = BootInstant::from_boot(Duration::ZERO);
         let mut is_nested = false;
         loop {
@@ -264,7 +282,7 @@ impl Hold {
             .map_or(self.ttl, |minimum| minimum.max(self.ttl))
     }
 
-    fn choose_holder(&self) -> Holder {
+    fn choose_holder(&self) -> Result<Holder, Error> {
         self.holder.choose(&self.client)
     }
 
@@ -367,8 +385,8 @@ impl IntoFuture for Hold {
     /// expires.
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
+            let holder = self.choose_holder()?;
             let pending = self.begin();
-            let holder = self.choose_holder();
             let result = self.acquire(&holder).await;
             self.warn_if_nested(&result, || self.is_held_here(&holder));
             pending.end(&result);

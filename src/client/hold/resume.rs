@@ -27,14 +27,14 @@ pub struct Resume {
     at_least: Option<Ttl>,
 }
 
-/// Why a [`Resume`] did not result in a lock.
+/// Why a [`Resume`] did not result in a lock, or why a ticket was not [renewed](Client::renew_ticket).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ResumeError {
     /// The ticket is no longer valid.
     #[error(transparent)]
     Refused(#[from] TicketRefused),
-    /// The ticket is damaged, or the call has failed. If the call [can have had an effect](Error::can_have_had_effect), the
+    /// The ticket is damaged, or the call has failed. If a resume [can have had an effect](Error::can_have_had_effect), the
     /// ticket may be used up, and the client releases that grant in the background.
     #[error(transparent)]
     Failed(#[from] Error),
@@ -95,16 +95,25 @@ impl TicketRefusedReason {
     }
 }
 
-fn refused(resource: &ResourceName, how: Option<EndedHow>) -> ResumeError {
-    let reason = match how {
-        Some(EndedHow::Superseded) => TicketRefusedReason::Used,
-        Some(EndedHow::Released) => TicketRefusedReason::Released,
-        Some(EndedHow::Expired) => TicketRefusedReason::Expired,
-        Some(EndedHow::Revoked) => TicketRefusedReason::Revoked,
-        None => TicketRefusedReason::Unknown,
-    };
-    let resource = resource.clone();
-    TicketRefused { resource, reason }.into()
+impl ResumeError {
+    /// Returns whether the same ticket may be accepted later. That is never the case after a refusal; see
+    /// [`Error::is_temporary`] for failed calls.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Self::Failed(error) if error.is_temporary())
+    }
+
+    pub(crate) fn refused(resource: &ResourceName, how: Option<EndedHow>) -> Self {
+        let reason = match how {
+            Some(EndedHow::Superseded) => TicketRefusedReason::Used,
+            Some(EndedHow::Released) => TicketRefusedReason::Released,
+            Some(EndedHow::Expired) => TicketRefusedReason::Expired,
+            Some(EndedHow::Revoked) => TicketRefusedReason::Revoked,
+            None => TicketRefusedReason::Unknown,
+        };
+        let resource = resource.clone();
+        TicketRefused { resource, reason }.into()
+    }
 }
 
 impl Client {
@@ -115,14 +124,17 @@ impl Client {
     /// # use fencepost::{Client, ResumeError};
     /// # async fn work(_: fencepost::token::Token) {}
     /// # async fn example(client: Client, ticket: &str) -> Result<(), Box<dyn std::error::Error>> {
-    /// match client.resume(ticket).await {
-    ///     Ok(lock) => lock.while_held(work(lock.token())).await?,
-    ///     Err(ResumeError::Refused(refusal)) => println!("{refusal}"),
-    ///     Err(error) => return Err(error.into()),
-    /// }
+    /// let lock = match client.resume(ticket).await {
+    ///     // The ticket is used or has ended, but its work may be undone. So `work` must skip what is done.
+    ///     Err(ResumeError::Refused(refusal)) => client.hold(&refusal.resource).await?,
+    ///     result => result?,
+    /// };
+    /// lock.while_held(work(lock.token())).await?;
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// This uses the ticket up. To keep the lock for a retry of the work, detach it again and pass the new ticket on.
     ///
     /// The holder name stays, so with access control the sender and the receiver must be the same caller. All nodes need
     /// 0.1.5 or newer.
@@ -189,8 +201,8 @@ impl Resume {
         let outage = match start(client, granted?).await {
             Ok(lock) => return Ok(lock),
             Err(ClaimError::Lost(lost)) => match lost.reason {
-                LossReason::Ended(how) => return Err(refused(resource, Some(how))),
-                LossReason::Unknown => return Err(refused(resource, None)),
+                LossReason::Ended(how) => return Err(ResumeError::refused(resource, Some(how))),
+                LossReason::Unknown => return Err(ResumeError::refused(resource, None)),
                 _ => unclaimed(client, lost.cause()),
             },
             Err(ClaimError::Failed(error)) => error,
@@ -209,7 +221,7 @@ impl Resume {
             Some(Outcome::Granted(granted)) => client.decode_grant(request, granted),
             Some(Outcome::Refused(refusal)) => {
                 let how = fencepost_proto::convert::ended_how(refusal.how).ok();
-                return Err(refused(&request.resource, how));
+                return Err(ResumeError::refused(&request.resource, how));
             }
             // Only this client knows the request id, and it has not withdrawn the request.
             Some(Outcome::Left(_)) | None => Err(DecodeError(

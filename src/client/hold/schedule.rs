@@ -64,8 +64,13 @@ impl Entry {
     /// How long to wait for a response before sending the next renewal.
     fn resend_delay(&self, lease: Duration) -> Duration {
         let doubled = RESEND_DELAY.saturating_mul(1 << self.unanswered.min(20));
-        doubled.min(lease / 6).max(RESEND_DELAY_MIN)
+        doubled.min(longest_resend_delay(lease))
     }
+}
+
+/// How long a renewal of this lease may stay without a response before the client sends another.
+pub(super) fn longest_resend_delay(lease: Duration) -> Duration {
+    (lease / 6).max(RESEND_DELAY_MIN)
 }
 
 pub(super) struct RenewalBatch {

@@ -18,8 +18,10 @@ use fencepost_core::resource::{Holder, ResourceName};
 use tokio::sync::oneshot;
 use tracing::warn;
 
+use super::slot_callers::SlotCaller;
+use super::slot_watch::SlotWatch;
 use super::{HeldLock, Hold, HoldError, claim};
-use crate::{BootInstant, Client, Error, ErrorKind, HeldBy, LiveGrant};
+use crate::{BootInstant, Client, Cursor, Error, ErrorKind, HeldBy, LiveGrant};
 
 /// The most slots of a semaphore. They fit into one page of a list, which the first waiter reads again and again.
 const SLOTS_MAX: u32 = 64;
@@ -34,11 +36,17 @@ const NAME_CHARS_MAX: usize = RESOURCE_NAME_CHARS_MAX - INFIX.len() - QUEUE.len(
 /// How long a crashed first waiter stops the queue.
 const QUEUE_TTL_MS: u64 = 5_000;
 
-/// How often the first waiter lists the slots.
+/// How often the first waiter lists the slots without a watch.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The same while its watch works. The node of the watch may lag behind.
+const WATCHED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How many races a caller may lose before it queues, where it cannot starve.
 const ARRIVAL_TRIES: u32 = 4;
+
+/// If a client has more callers than this for each slot, they queue after the first lost race.
+const RACERS_PER_SLOT_MAX: u32 = 16;
 
 /// The longest pause of a waiter, for each caller ahead of it.
 const PAUSE_PER_CALLER_MAX: Duration = Duration::from_secs(1);
@@ -120,6 +128,12 @@ impl HoldSlot {
         self
     }
 
+    /// Names the owner of the slot's lock; see [`Hold::owner`].
+    pub fn owner(mut self, owner: &str) -> Self {
+        self.hold = self.hold.owner(owner);
+        self
+    }
+
     /// Calls `handler` in place of logging a warning if a slot beyond this hold's number of slots is held. Clients
     /// then disagree about the number, and the largest is the limit. It is called at most once.
     pub fn on_excess_slot(
@@ -154,8 +168,8 @@ impl IntoFuture for HoldSlot {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             self.validate()?;
+            let search = SlotSearch::new(self.clone(), self.hold.choose_holder()?);
             let pending = self.hold.begin();
-            let search = SlotSearch::new(self.clone());
             let result = search.run().await;
             let is_held_here = |slot| search.hold(slot).is_held_here(&search.holder);
             self.hold
@@ -190,16 +204,17 @@ struct SlotSearch {
 type Turn = Result<Option<HeldLock>, HoldError>;
 
 /// The held locks of a semaphore.
-#[derive(Default)]
 struct Occupancy {
+    /// The position of the first page, which is the oldest.
+    cursor: Cursor,
     queue: Option<LiveGrant>,
     slots: BTreeMap<u32, LiveGrant>,
 }
 
 impl SlotSearch {
-    fn new(request: HoldSlot) -> Self {
+    fn new(request: HoldSlot, holder: Holder) -> Self {
         Self {
-            holder: request.hold.choose_holder(),
+            holder,
             deadline: request.hold.client.now().plus(request.hold.wait),
             has_warned: AtomicBool::new(false),
             is_first: AtomicBool::new(false),
@@ -211,9 +226,12 @@ impl SlotSearch {
         if self.request.hold.wait.is_zero() {
             return self.try_without_wait().await;
         }
-        if let Some(slot) = self.try_on_arrival().await? {
+        let callers = &self.client().shared.slot_callers;
+        let mut caller = callers.enter(&self.request.hold.resource);
+        if let Some(slot) = self.try_on_arrival(&caller).await? {
             return Ok(slot);
         }
+        caller.join_queue();
         // The end of this request must not cancel an Acquire of a slot. Dropping it leaves the queue.
         let (sender, turn) = oneshot::channel();
         let request = async {
@@ -225,7 +243,7 @@ impl SlotSearch {
         let slot = tokio::select! {
             biased;
             never = request => match never {},
-            slot = self.poll(turn) => slot?,
+            slot = self.poll(caller, turn) => slot?,
         };
         // A short lease may have ended meanwhile.
         Ok(claim(self.client(), slot).await?)
@@ -252,8 +270,12 @@ impl SlotSearch {
     }
 
     /// Tries the lowest spare slot, and random ones after it has lost a race.
-    async fn try_on_arrival(&self) -> Result<Option<HeldLock>, HoldError> {
+    async fn try_on_arrival(&self, caller: &SlotCaller<'_>) -> Result<Option<HeldLock>, HoldError> {
         for lost in 0..ARRIVAL_TRIES {
+            let is_crowded = caller.searching() > RACERS_PER_SLOT_MAX * self.request.slots;
+            if caller.ahead() >= self.request.slots || (lost > 0 && is_crowded) {
+                break;
+            }
             let occupancy = self.list().await?;
             let mut spare = self.spare(&occupancy, 0);
             if occupancy.queue.is_some() && !spare.is_empty() {
@@ -286,13 +308,22 @@ impl SlotSearch {
     }
 
     /// Looks for a spare slot until the request for the queue lock has ended, and then continues as the first waiter.
-    async fn poll(&self, mut turn: oneshot::Receiver<Turn>) -> Result<HeldLock, HoldError> {
-        let (joined, mut most_ahead, mut pause) = (self.client().now(), 1, POLL_INTERVAL);
+    async fn poll(
+        &self,
+        caller: SlotCaller<'_>,
+        mut turn: oneshot::Receiver<Turn>,
+    ) -> Result<HeldLock, HoldError> {
+        let shortest_pause = |ahead: u32| POLL_INTERVAL * (ahead / self.request.slots).max(1);
+        let (joined, mut most_ahead) = (self.client().now(), 1);
+        let mut pause = shortest_pause(caller.ahead());
         let queue = loop {
             if let Ok(turn) = tokio::time::timeout(pause, &mut turn).await {
                 break turn.expect("the request runs until it has sent its outcome")?;
             }
-            let ahead = self.count_ahead().await?;
+            let ahead = match caller.ahead() {
+                own if own >= self.request.slots => own,
+                _ => self.count_ahead().await?,
+            };
             match self.try_slots(&self.look(ahead).await?).await {
                 Ok(Some(slot)) => return Ok(slot),
                 Ok(None) => {}
@@ -304,7 +335,7 @@ impl SlotSearch {
             }
             most_ahead = most_ahead.max(ahead);
             pause = self.client().now().since(joined) / 2 * ahead / most_ahead;
-            pause = pause.clamp(POLL_INTERVAL, PAUSE_PER_CALLER_MAX * ahead);
+            pause = pause.clamp(shortest_pause(ahead), PAUSE_PER_CALLER_MAX * ahead);
         };
         let result = self.poll_as_first().await;
         // The program may end with an error. Otherwise, dropping the lock releases it in the background.
@@ -316,16 +347,50 @@ impl SlotSearch {
 
     /// Looks for a free slot until the wait ends, at least once.
     async fn poll_as_first(&self) -> Result<HeldLock, HoldError> {
+        let (shared, mut watch) = (&self.client().shared, None);
         loop {
-            let next = self.client().now().plus(POLL_INTERVAL);
-            if let Some(slot) = self.try_slots(&self.look(0).await?).await? {
+            let listed_at = self.client().now();
+            let occupancy = self.list().await?;
+            if let Some(slot) = self.try_slots(&self.spare(&occupancy, 0)).await? {
                 return Ok(slot);
             }
             if self.remaining().is_zero() {
                 return Err(self.left(LeftHow::WaitedOut));
             }
-            let next = next.min(self.deadline);
-            self.client().shared.clock.sleep_until(next).await;
+            let cursor = occupancy.cursor;
+            let watch = watch.get_or_insert_with(|| SlotWatch::new(shared, self.prefix(), cursor));
+            let freed = self.wait_for_freed(watch, cursor, listed_at).await;
+            if let Some(slot) = self.try_slots(freed.as_slice()).await? {
+                return Ok(slot);
+            }
+        }
+    }
+
+    /// Returns a slot that has become free since the last list, or `None` when the next list is due.
+    async fn wait_for_freed(
+        &self,
+        watch: &mut SlotWatch<'_>,
+        listed: Cursor,
+        listed_at: BootInstant,
+    ) -> Option<u32> {
+        let (clock, prefix) = (&self.client().shared.clock, self.prefix());
+        let number = |name: &ResourceName| slot_number(name.as_str().strip_prefix(&prefix)?);
+        loop {
+            let interval = match watch.is_working() {
+                true => WATCHED_POLL_INTERVAL,
+                false => POLL_INTERVAL,
+            };
+            let freed = tokio::select! {
+                // On a slow link the list is always due, and the watch must still make progress.
+                biased;
+                freed = watch.next(listed) => freed,
+                () = clock.sleep_until(listed_at.plus(interval).min(self.deadline)) => return None,
+            };
+            let lowest = freed.iter().filter_map(number).min();
+            let slot = lowest.filter(|slot| *slot < self.request.slots);
+            if slot.is_some() || self.remaining().is_zero() {
+                return slot;
+            }
         }
     }
 
@@ -342,7 +407,7 @@ impl SlotSearch {
         Ok(None)
     }
 
-    /// Lists the spare slots. The count of the callers ahead must be older than this call, or 0.
+    /// Lists the spare slots. The count of the callers ahead must be older than this call.
     async fn look(&self, ahead: u32) -> Result<Vec<u32>, Error> {
         if ahead >= self.request.slots {
             return Ok(Vec::new());
@@ -404,11 +469,14 @@ impl SlotSearch {
     }
 
     async fn list_once(&self) -> Result<Occupancy, Error> {
-        let prefix = format!("{}{INFIX}", self.request.hold.resource.as_str());
-        let (mut occupancy, mut next) = (Occupancy::default(), None::<String>);
+        let (client, prefix) = (self.client(), self.prefix());
+        let (mut page, cursor) = client.list_with_cursor(&prefix, PAGE_SIZE, None).await?;
+        let mut occupancy = Occupancy {
+            cursor,
+            queue: None,
+            slots: BTreeMap::new(),
+        };
         loop {
-            let page = self.client().list(&prefix, PAGE_SIZE, next.as_deref());
-            let page = page.await?;
             for grant in page.grants {
                 let rest = grant.resource.as_str().strip_prefix(&prefix);
                 if rest == Some(QUEUE) {
@@ -417,11 +485,15 @@ impl SlotSearch {
                     occupancy.slots.insert(slot, grant);
                 }
             }
-            next = page.next;
-            if next.is_none() {
+            let Some(next) = page.next else {
                 return Ok(occupancy);
-            }
+            };
+            page = client.list(&prefix, PAGE_SIZE, Some(&next)).await?;
         }
+    }
+
+    fn prefix(&self) -> String {
+        format!("{}{INFIX}", self.request.hold.resource.as_str())
     }
 
     /// A hold of a slot or of the queue lock, without a wait.

@@ -20,7 +20,7 @@ pub(super) fn cursor(wire: v1::Cursor) -> Result<Cursor, DecodeError> {
     })
 }
 
-pub(super) fn event_batch(wire: v1::WatchResponse) -> Result<EventBatch, DecodeError> {
+pub(crate) fn event_batch(wire: v1::WatchResponse) -> Result<EventBatch, DecodeError> {
     let events: Result<Vec<_>, _> = wire.events.into_iter().map(event).collect();
     Ok(EventBatch {
         cursor: cursor(required(wire.cursor, "cursor")?)?,

@@ -16,7 +16,9 @@ use super::Client;
 use super::cursor::Cursor;
 use super::error::Error;
 
+pub(crate) use convert::event_batch;
 pub use event::{Change, EventBatch, WatchEvent, WatchOptions};
+pub(crate) use stream::{PROGRESS_INTERVAL, SILENCE_TIMEOUT};
 
 /// A stream of events; see [`Client::watch`].
 ///

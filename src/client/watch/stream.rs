@@ -21,11 +21,11 @@ use super::convert;
 use super::event::{EventBatch, WatchOptions, WatchTarget};
 
 /// How often a node reports progress while there are no events.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The watch leaves a node that sends nothing for this time, in which two progress reports are due. A half-open
 /// connection may never report an error.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The watch backs off after a stream that ends within this time.
 const SHORT_LIVED: Duration = Duration::from_secs(1);

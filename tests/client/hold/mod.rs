@@ -3,12 +3,15 @@
 mod blocking;
 mod cleanup;
 mod events;
+mod group;
 mod lost;
 mod minimum;
 mod names;
+mod owners;
 mod release;
 mod renewer;
 mod shortest_ttl;
+mod slot_watch;
 mod slots;
 mod tickets;
 mod timeout;

@@ -6,9 +6,10 @@ use std::time::Duration;
 use fencepost::HoldError;
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::fake::{self, Action, FakeNode, grant};
+use fencepost_testing::waiting::wait_until;
 use tonic::Status;
 
-use super::{client, in_time};
+use super::{ManualClock, client, client_on, in_time};
 use crate::LONG_TIMEOUT;
 
 fn requested(node: &FakeNode) -> Vec<String> {
@@ -49,6 +50,7 @@ async fn a_caller_that_keeps_losing_races_queues() {
     // Three random slots are all the lowest one in 1 of 262,144 runs.
     assert_ne!(tried[1..4], ["pool/slots/0"; 3]);
     assert_eq!(tried[4..], ["pool/slots/queue", "pool/slots/0"]);
+    assert_eq!(node.count("watch"), 0);
 }
 
 #[tokio::test]
@@ -118,4 +120,27 @@ async fn a_slot_beyond_the_own_number_is_reported_once() {
         );
         assert_eq!(*reported.lock().unwrap(), expected);
     }
+}
+
+#[tokio::test]
+async fn a_waiter_behind_its_own_client_reads_nothing_until_the_other_has_left() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("acquire", 1) => Action::Wait,
+        _ => Action::Answer,
+    })
+    .await;
+    node.configure(|node| node.grants = vec![grant("pool/slots/0", "other", 5)]);
+    let hold = client_on(ManualClock::new(), &node).hold_slot(&"pool".parse().unwrap(), 1);
+    let start = || tokio::spawn(hold.clone().wait(LONG_TIMEOUT).into_future());
+    let reads = || node.count("list") + node.count("inspect");
+    let first = start();
+    wait_until("the first waiter watches", || node.count("watch") > 0).await;
+    let before = reads();
+    let mut second = start();
+    wait_until("the second one queues", || node.count("acquire") > 1).await;
+    let three_pauses = tokio::time::timeout(Duration::from_millis(300), &mut second);
+    three_pauses.await.unwrap_err();
+    assert_eq!(reads(), before);
+    first.abort();
+    wait_until("it asks for its position", || reads() > before).await;
 }

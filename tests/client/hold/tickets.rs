@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost::grant::Ttl;
+use fencepost::token::Token;
 use fencepost::{
-    Client, DetachError, Error, ErrorKind, EventKind, HeldLock, LossReason, Options, ResumeError,
+    Client, DetachError, Environment, Error, ErrorKind, EventKind, HoldError, LossReason, Options,
+    ResumeError,
 };
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::EndedHow;
@@ -23,18 +25,132 @@ fn keep() -> Ttl {
     Ttl::from_ms(600_000).unwrap()
 }
 
-fn failure(result: Result<HeldLock, ResumeError>) -> Error {
+fn failure(result: Result<impl std::fmt::Debug, ResumeError>) -> Error {
     match result {
         Err(ResumeError::Failed(error)) => error,
         other => panic!("expected a failure, got {other:?}"),
     }
 }
 
-fn is_invalid(error: &Error, name: &str) -> bool {
+pub(super) fn is_invalid(error: &Error, name: &str) -> bool {
     matches!(error.kind(), ErrorKind::Invalid { field, .. } if field == name)
 }
 
-/// The example of the README.
+// The README has this example.
+type TaskResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
+
+async fn run_task(
+    client: &Client,
+    ticket: &mut String,
+    work: impl AsyncFnOnce(Token) -> TaskResult,
+) -> TaskResult {
+    let mut lock = match client.resume(ticket).await {
+        // A duplicate, or a worker has crashed. The hold fails while another worker has the lock.
+        Err(ResumeError::Refused(refusal)) => client.hold(&refusal.resource).await?,
+        // After an outage, the retry gets the same ticket.
+        result => result?,
+    };
+    if let Err(error) = lock.while_held(work(lock.token())).await? {
+        // The old ticket is used up. A new one keeps the lock for the retry.
+        *ticket = lock.detach(Ttl::from_ms(600_000)?).await?;
+        return Err(error);
+    }
+    lock.release().await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_task_keeps_its_lock_through_an_error_and_a_duplicate_does_not_succeed() -> TaskResult {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("resume", 0) => Action::Fail(Failure::new(Reason::DiskFull, "the disk is full")),
+        ("resume", 2 | 4) => Action::Ended(EndedHow::Superseded),
+        ("acquire", 1) => Action::HeldByOther,
+        _ => Action::Answer,
+    })
+    .await;
+    let client = Client::connect([&node.address], Options::default())?;
+    let mut lock = client.hold(&"datasets/7".parse()?).owner("job-42").await?;
+    let ticket = lock.detach(Ttl::from_ms(600_000)?).await?;
+    let (mut retry, mut duplicate, mut runs) = (ticket.clone(), ticket.clone(), 0);
+    let mut work = async |_: Token| -> TaskResult {
+        runs += 1;
+        match runs {
+            1 => Err("the database is busy".into()),
+            _ => Ok(()),
+        }
+    };
+    let outage = run_task(&client, &mut retry, &mut work).await.unwrap_err();
+    assert!(outage.downcast::<ResumeError>()?.is_temporary());
+    assert_eq!(retry, ticket);
+    run_task(&client, &mut retry, &mut work).await.unwrap_err();
+    assert_ne!(retry, ticket);
+    let busy = run_task(&client, &mut duplicate, &mut work).await;
+    assert!(busy.unwrap_err().downcast::<HoldError>()?.is_temporary());
+    client.finish().await;
+    assert_eq!(node.releases(), []);
+    run_task(&client, &mut retry, &mut work).await?;
+    run_task(&client, &mut duplicate, &mut work).await?;
+    assert_eq!((runs, node.count("release")), (3, 2));
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_ticket_of_an_owner_is_renewed_without_a_ttl() -> TaskResult {
+    let node = FakeNode::start(|_, _| Action::Answer).await;
+    let holder = "billing/job-42:0123456789";
+    node.configure(|node| node.grants = vec![fake::grant("datasets/7", holder, 5)]);
+    let client = Client::connect([&node.address], Options::default())?;
+    if let Some(ticket) = client.ticket_of(&"datasets/7".parse()?, "job-42").await? {
+        client.renew_ticket(&ticket).await?;
+    }
+    let sent = &node.renews()[0].items[0];
+    assert_eq!((&*sent.holder, sent.token, sent.ttl_ms), (holder, 5, 0));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_ticket_that_cannot_be_renewed_is_not_released() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("renew", 0) => Action::Ended(EndedHow::Superseded),
+        ("renew", 1) => Action::UnknownGrant,
+        ("renew", 2) => Action::Fail(Failure::new(Reason::PermissionDenied, "not yours")),
+        ("renew", _) => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    let client = client(&node);
+    for cause in ["already used", "is unknown", "not yours"] {
+        let error = client.renew_ticket(TICKET).await.unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+        assert!(!error.is_temporary(), "{error}");
+    }
+    tokio::select! {
+        result = client.renew_ticket(TICKET) => panic!("{result:?}"),
+        () = wait_until("the renewal arrives", || node.count("renew") > 3) => {}
+    }
+    client.finish().await;
+    assert_eq!(node.releases(), []);
+}
+
+#[tokio::test]
+async fn a_detach_of_a_short_lease_does_not_wait_long_for_a_silent_node() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("renew", 0) => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    let environment = Environment {
+        clock: ManualClock::new(),
+        ..Environment::default()
+    };
+    let never = 2 * LONG_TIMEOUT;
+    let options = Options::default().attempt_timeout(never).timeout(never);
+    let client = Client::connect_with(environment, [&node.address], options).unwrap();
+    let mut lock = hold(&client, "jobs", 900).await;
+    in_time(lock.detach(keep())).await.unwrap();
+    assert!(node.count("renew") > 1);
+}
+
 async fn move_a_lock(client: &Client) -> Result<String, Box<dyn std::error::Error>> {
     let mut lock = client.hold(&"datasets/7".parse()?).await?;
     let ticket = lock.detach(Ttl::from_ms(600_000)?).await?;
@@ -259,10 +375,13 @@ async fn a_damaged_or_foreign_ticket_is_refused_before_any_effect() {
     let client = client(&node);
     for ticket in [&TICKET[1..], &TICKET.replace("test", "other")] {
         assert!(is_invalid(&failure(client.resume(ticket).await), "ticket"));
+        let error = failure(client.renew_ticket(ticket).await);
+        assert!(is_invalid(&error, "ticket") && !error.is_temporary());
         let error = client.release_ticket(ticket).await.unwrap_err();
         assert!(is_invalid(&error, "ticket"), "{error}");
     }
-    assert_eq!(node.count("resume") + node.count("release"), 0);
+    let calls = ["resume", "renew", "release"].map(|call| node.count(call));
+    assert_eq!(calls, [0; 3]);
 }
 
 #[tokio::test]

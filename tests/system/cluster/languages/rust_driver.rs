@@ -46,6 +46,7 @@ struct Command {
     wait_ms: u64,
     at_least_ms: Option<u64>,
     timeout_ms: Option<u64>,
+    owner: Option<String>,
     ticket: String,
     keep_ms: u64,
     duration_ms: u64,
@@ -78,7 +79,7 @@ pub(super) async fn run() {
             "check" if is_closed => print(&id, json!({"event": "checked", "ok": false})),
             _ if is_closed => print(&id, closed()),
             "hold" | "hold_slot" | "hold_all" | "elect" | "hold_many" | "inspect" | "cycle"
-            | "follow" | "resume" | "release_ticket" => {
+            | "follow" | "resume" | "release_ticket" | "renew_ticket" | "ticket_of" => {
                 let (sender, ops) = mpsc::unbounded_channel();
                 senders.insert(id, sender);
                 tasks.spawn(execute(client.clone(), command, ops));
@@ -133,6 +134,8 @@ async fn execute(client: Client, command: Command, ops: UnboundedReceiver<Comman
     let (Ok(event) | Err(event)) = match command.op.as_str() {
         "inspect" => inspect(&client, &command).await,
         "release_ticket" => release_ticket(&client, &command).await,
+        "renew_ticket" => renew_ticket(&client, &command).await,
+        "ticket_of" => ticket_of(&client, &command).await,
         "cycle" => cycle(&client, &command).await,
         "follow" => follow(&client, &command, ops).await,
         _ => hold(&client, &command, ops).await,
@@ -205,11 +208,13 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
     let minimum = command.at_least_ms.map(Ttl::from_ms).transpose();
     let minimum = minimum.map_err(|error| invalid("at_least", error))?;
     let timeout = command.timeout_ms.map(Duration::from_millis);
+    let owner = command.owner.as_deref();
     if command.op == "hold_all" {
         let resources = command.resources.iter().map(|resource| parse(resource));
         let hold = client.hold_all(&resources.collect::<Outcome<Vec<_>>>()?);
         let hold = minimum.into_iter().fold(hold, HoldAll::at_least);
         let hold = timeout.into_iter().fold(hold, HoldAll::timeout);
+        let hold = owner.into_iter().fold(hold, HoldAll::owner);
         let held = hold.ttl(ttl).wait(wait).await.map_err(not_held)?;
         let lease = |lock: &HeldLock| json!({"resource": lock.resource().as_str(), "token": lock.token().value().to_string()});
         let leases: Vec<_> = held.locks().iter().map(lease).collect();
@@ -217,6 +222,8 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
         return Ok(held.into_locks());
     }
     let lock = match command.op.as_str() {
+        // The library has no such option.
+        "resume" if owner.is_some() => return Err(invalid("owner", "a ticket keeps its owner")),
         "resume" => {
             let hold = client.resume(&command.ticket).ttl(ttl);
             let hold = minimum.into_iter().fold(hold, Resume::at_least);
@@ -227,12 +234,14 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
             let hold = client.hold_slot(&parse(&command.resource)?, command.slots);
             let hold = minimum.into_iter().fold(hold, HoldSlot::at_least);
             let hold = timeout.into_iter().fold(hold, HoldSlot::timeout);
+            let hold = owner.into_iter().fold(hold, HoldSlot::owner);
             hold.ttl(ttl).wait(wait).await.map_err(not_held)?
         }
         op => {
             let hold = client.hold(&parse(&command.resource)?).ttl(ttl);
             let hold = minimum.into_iter().fold(hold, Hold::at_least);
             let hold = timeout.into_iter().fold(hold, Hold::timeout);
+            let hold = owner.into_iter().fold(hold, Hold::owner);
             match op {
                 "elect" => hold.until_held().await.map_err(failed)?,
                 _ => hold.wait(wait).await.map_err(not_held)?,
@@ -255,13 +264,27 @@ async fn detach(lock: &mut HeldLock, keep_ms: u64) -> Outcome {
     match lock.detach(keep).await {
         Ok(ticket) => Ok(json!({"event": "detached", "ticket": ticket})),
         Err(DetachError::Failed(error)) => Err(failed(error)),
-        Err(lost) => Err(json!({"event": "error", "kind": "lost", "message": lost.to_string()})),
+        Err(lost) => Err(
+            json!({"event": "error", "kind": "lost", "temporary": lost.is_temporary(), "message": lost.to_string()}),
+        ),
     }
 }
 
 async fn release_ticket(client: &Client, command: &Command) -> Outcome {
     let ok = client.release_ticket(&command.ticket).await;
     Ok(json!({"event": "ticket_released", "ok": ok.map_err(failed)?}))
+}
+
+async fn renew_ticket(client: &Client, command: &Command) -> Outcome {
+    let renewed = client.renew_ticket(&command.ticket).await;
+    renewed.map_err(not_resumed)?;
+    Ok(json!({"event": "ticket_renewed"}))
+}
+
+async fn ticket_of(client: &Client, command: &Command) -> Outcome {
+    let owner = command.owner.as_deref().unwrap_or_default();
+    let ticket = client.ticket_of(&parse(&command.resource)?, owner).await;
+    Ok(json!({"event": "ticket_found", "ticket": ticket.map_err(failed)?}))
 }
 
 async fn inspect(client: &Client, command: &Command) -> Outcome {
@@ -330,14 +353,17 @@ fn parse(resource: &str) -> Outcome<ResourceName> {
 fn not_held(error: HoldError) -> Value {
     match error {
         HoldError::Failed(error) => failed(error),
-        _ => json!({"event": "not_acquired", "message": error.to_string()}),
+        _ => {
+            json!({"event": "not_acquired", "temporary": error.is_temporary(), "message": error.to_string()})
+        }
     }
 }
 
 fn not_resumed(error: ResumeError) -> Value {
+    let temporary = error.is_temporary();
     match error {
         ResumeError::Refused(refusal) => {
-            json!({"event": "refused", "reason": refusal.reason.as_str(), "message": refusal.to_string()})
+            json!({"event": "refused", "reason": refusal.reason.as_str(), "temporary": temporary, "message": refusal.to_string()})
         }
         ResumeError::Failed(error) => failed(error),
         _ => panic!("unknown error: {error}"),
@@ -350,14 +376,14 @@ fn failed(error: Error) -> Value {
         ErrorKind::Denied => Some(PERMISSION_DENIED),
         _ => error.is_unsupported().then_some(UNIMPLEMENTED),
     };
-    let effect = error.can_have_had_effect();
-    json!({"event": "error", "kind": "failed", "code": code, "effect": effect, "message": error.to_string()})
+    let (effect, temporary) = (error.can_have_had_effect(), error.is_temporary());
+    json!({"event": "error", "kind": "failed", "code": code, "effect": effect, "temporary": temporary, "message": error.to_string()})
 }
 
 fn invalid(field: &str, error: impl Display) -> Value {
-    json!({"event": "error", "kind": "invalid", "field": field, "message": error.to_string()})
+    json!({"event": "error", "kind": "invalid", "field": field, "temporary": false, "message": error.to_string()})
 }
 
 fn closed() -> Value {
-    json!({"event": "error", "kind": "closed", "message": "the client is closed"})
+    json!({"event": "error", "kind": "closed", "temporary": false, "message": "the client is closed"})
 }

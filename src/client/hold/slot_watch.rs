@@ -1,0 +1,90 @@
+//! Tells the first waiter of a semaphore when a slot becomes free.
+//!
+//! This is only a hint, and the waiter polls without it. So unlike a [`Watch`](crate::Watch), it is one stream at one node.
+//! Its failure does not count against the node, and it is not opened again, which could evict the watch of another client.
+
+use fencepost_core::resource::ResourceName;
+use fencepost_proto::v1::{self, issuer_client::IssuerClient, watch_request::What};
+use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use tokio::sync::SemaphorePermit;
+use tonic::{Response, Status};
+
+use crate::shared::Shared;
+use crate::watch::{PROGRESS_INTERVAL, SILENCE_TIMEOUT, event_batch};
+use crate::{BootInstant, Change, Cursor, EventBatch};
+
+/// How many semaphores one client watches at once. By default, a node allows 1,000 watches for all clients together.
+pub(crate) const SLOT_WATCHES_MAX: usize = 64;
+
+type Messages = BoxStream<'static, Result<v1::WatchResponse, Status>>;
+
+/// Dropping it ends the stream.
+pub(super) struct SlotWatch<'a> {
+    shared: &'a Shared,
+    /// `None` after a failure, or if the client has too many watches.
+    open: Option<(Messages, SemaphorePermit<'a>)>,
+    last_message: Option<BootInstant>,
+}
+
+impl<'a> SlotWatch<'a> {
+    /// The first read sends the request. It goes to the leader if that is known, because followers report later.
+    pub(super) fn new(shared: &'a Shared, prefix: String, after: Cursor) -> Self {
+        let request = v1::WatchRequest {
+            what: Some(What::Prefix(prefix)),
+            after: Some(v1::Cursor {
+                cluster_id: after.cluster.to_string(),
+                index: after.index,
+            }),
+            renewals: false,
+            progress_ms: u32::try_from(PROGRESS_INTERVAL.as_millis()).unwrap_or(0),
+        };
+        let address = shared.view().router.next(&[], shared.clock.now());
+        let messages = address.map(|address| {
+            let mut node = IssuerClient::new(shared.connections.channel(&address));
+            let call = async move { node.watch(request).await.map(Response::into_inner) };
+            stream::once(call).try_flatten().boxed()
+        });
+        Self {
+            shared,
+            open: messages.zip(shared.slot_watches.try_acquire().ok()),
+            last_message: None,
+        }
+    }
+
+    /// Returns whether the watch has answered, and has neither failed nor become silent since.
+    pub(super) fn is_working(&self) -> bool {
+        let is_recent = |at| self.shared.clock.now().since(at) < SILENCE_TIMEOUT;
+        self.last_message.is_some_and(is_recent)
+    }
+
+    /// Waits for a message or a failure, and returns the resources that became free in it after the state `known`. After a
+    /// failure, it never returns again. It is cancel safe.
+    pub(super) async fn next(&mut self, known: Cursor) -> Vec<ResourceName> {
+        let Some((messages, _)) = &mut self.open else {
+            return std::future::pending().await;
+        };
+        let message = messages.next().await.and_then(Result::ok);
+        let Some(batch) = message.and_then(|message| event_batch(message).ok()) else {
+            (self.open, self.last_message) = (None, None);
+            return Vec::new();
+        };
+        self.last_message = Some(self.shared.clock.now());
+        match batch.cursor.index > known.index {
+            true => freed(batch),
+            false => Vec::new(),
+        }
+    }
+}
+
+/// The resources whose grant ends in `batch` without a new one.
+fn freed(batch: EventBatch) -> Vec<ResourceName> {
+    let mut free = Vec::new();
+    for event in batch.events {
+        match event.change {
+            Change::Ended { .. } => free.push(event.resource),
+            Change::Granted { .. } => free.retain(|resource| *resource != event.resource),
+            _ => {}
+        }
+    }
+    free
+}

@@ -1,0 +1,138 @@
+//! When a hold of several resources tries them at once. Its requests arrive in order, because they share a stream.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fencepost::grant::Ttl;
+use fencepost::{Client, EventKind, HoldAll, HoldError, Options};
+use fencepost_proto::failure::{Failure, Reason};
+use fencepost_testing::fake::{Action, FakeNode};
+use fencepost_testing::waiting::wait_until;
+use tokio::sync::Notify;
+
+use super::{ManualClock, client, client_on, client_with, in_time};
+use crate::LONG_TIMEOUT;
+
+fn hold_four(client: &Client) -> HoldAll {
+    let resources = ["d", "c", "b", "a"].map(|name| name.parse().unwrap());
+    client.hold_all(&resources).wait(LONG_TIMEOUT)
+}
+
+/// The requested resources, in capitals if the request may wait.
+fn requested(node: &FakeNode) -> String {
+    let first = node.acquires().into_iter().filter(|sent| sent.attempt == 1);
+    let names = first.map(|sent| match sent.wait_ms {
+        0 => sent.resource,
+        _ => sent.resource.to_uppercase(),
+    });
+    names.collect()
+}
+
+#[tokio::test]
+async fn the_later_resources_are_tried_at_once_and_withdrawn_together() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("acquire", 1..) => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    let client = client(&node);
+    tokio::select! {
+        result = hold_four(&client).into_future() => panic!("{result:?}"),
+        () = wait_until("all requests arrive", || requested(&node) == "Abcd") => {}
+    }
+    client.finish().await;
+    assert_eq!((node.count("release"), node.count("withdraw")), (1, 3));
+}
+
+#[tokio::test]
+async fn the_resources_after_a_refusal_are_given_back_unnoticed_before_the_wait() {
+    let refusals: [fn() -> Action; 2] = [
+        || Action::HeldByOther,
+        || Action::Fail(Failure::new(Reason::Limit, "max_grants")),
+    ];
+    for refusal in refusals {
+        let signal = Arc::new(Notify::new());
+        let answer = Arc::clone(&signal);
+        let node = FakeNode::start(move |call, before| match (call, before) {
+            ("acquire", 2) => refusal(),
+            ("release", 0) => Action::After(Arc::clone(&answer), Box::new(Action::Answer)),
+            _ => Action::Answer,
+        })
+        .await;
+        let (sender, events) = std::sync::mpsc::channel();
+        let options = Options::default().listener(move |event| drop(sender.send(event)));
+        let client = client_with(options, ManualClock::new(), &node);
+        let hold = tokio::spawn(hold_four(&client).at_least(Ttl::default()).into_future());
+        wait_until("the release arrives", || node.count("release") > 0).await;
+        client.inspect(&"a".parse().unwrap()).await.unwrap();
+        assert_eq!(requested(&node), "Abcd");
+        signal.notify_one();
+        let held = in_time(hold).await.unwrap().unwrap();
+        assert_eq!(requested(&node), "AbcdCD");
+        assert!(node.releases().iter().all(|sent| sent.resource == "d"));
+        assert_ne!(node.acquires()[3].request_id, node.acquires()[5].request_id);
+        for lock in held.locks() {
+            let event = events.recv_timeout(LONG_TIMEOUT).unwrap();
+            assert_eq!(
+                (event.kind, event.token),
+                (EventKind::Acquired, Some(lock.token()))
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_take_over_and_a_hold_without_a_wait_stop_at_the_first_refusal() {
+    for expected in ["AB", "ab"] {
+        let node = FakeNode::start(|call, before| match (call, before) {
+            ("acquire", 1) => Action::HeldByOther,
+            _ => Action::Answer,
+        })
+        .await;
+        let hold = hold_four(&client(&node));
+        let hold = match expected {
+            "AB" => hold.take_over(&"me".parse().unwrap()),
+            _ => hold.wait(Duration::ZERO),
+        };
+        in_time(hold).await.unwrap_err();
+        assert_eq!(requested(&node), expected);
+    }
+}
+
+#[tokio::test]
+async fn the_wait_outlasts_an_outage_during_a_try_or_a_release() {
+    let timeout = Duration::from_secs(5);
+    for failing in [("acquire", 3), ("release", 0)] {
+        let clock = ManualClock::new();
+        let outage = Arc::clone(&clock);
+        let node = FakeNode::start(move |call, before| match (call, before) {
+            ("acquire", 2) => Action::HeldByOther,
+            called if called == failing => {
+                outage.advance(timeout);
+                Action::Fail(Failure::new(Reason::NoLeader, "no leader is known"))
+            }
+            _ => Action::Answer,
+        })
+        .await;
+        let hold = hold_four(&client_on(clock, &node)).timeout(timeout);
+        let _held = in_time(hold).await.unwrap();
+        assert_eq!(requested(&node), "AbcdCD");
+    }
+}
+
+#[tokio::test]
+async fn a_try_whose_outcome_stays_unknown_ends_the_hold() {
+    let node = FakeNode::start(|call, before| match (call, before) {
+        ("acquire", 1) => Action::HeldByOther,
+        ("acquire", 3) => Action::Fail(Failure::new(Reason::UnknownOutcome, "no commit")),
+        ("acquire", 4) => Action::Fail(Failure::new(Reason::Limit, "max_grants")),
+        _ => Action::Answer,
+    })
+    .await;
+    let client = client(&node);
+    let error = in_time(hold_four(&client)).await.unwrap_err();
+    assert!(matches!(&error, HoldError::Failed(error) if error.can_have_had_effect()));
+    client.finish().await;
+    assert_eq!(requested(&node), "Abcd");
+    assert_eq!((node.count("release"), node.count("withdraw")), (2, 1));
+}
