@@ -72,7 +72,8 @@ def options(**fields):
         for name in ("ttl", "wait", "at_least", "at_most", "timeout")
         if fields.get(f"{name}_ms") is not None
     ]
-    return {name: fields[f"{name}_ms"] / 1000 for name in names}
+    owner = {"owner": fields["owner"]} if "owner" in fields else {}
+    return {name: fields[f"{name}_ms"] / 1000 for name in names} | owner
 
 
 def is_valid(lease):
@@ -126,6 +127,12 @@ class Threads:
     async def release_ticket(self, ticket: str) -> bool:
         return await asyncio.to_thread(self.client.release_ticket, ticket)
 
+    async def renew_ticket(self, ticket: str) -> None:
+        await asyncio.to_thread(self.client.renew_ticket, ticket)
+
+    async def ticket_of(self, resource: str, owner: str) -> str | None:
+        return await asyncio.to_thread(self.client.ticket_of, resource, owner)
+
     async def follow(self, block, resource, report):
         def run(holders):
             for current in holders:
@@ -162,6 +169,8 @@ class Tasks:
         self.close = client.aclose
         self.detach = fencepost.Lease.adetach
         self.release_ticket = client.arelease_ticket
+        self.renew_ticket = client.arenew_ticket
+        self.ticket_of = client.aticket_of
 
     def enter(self, hold):
         return hold
@@ -196,33 +205,29 @@ class Driver:
         self.blocks = {}
 
     async def run(self, op, id, **arguments):
+        def fail(event: str, error: fencepost.FencepostError, **fields: object) -> None:
+            emit(event, id=id, message=str(error), temporary=error.is_temporary, **fields)
+
         try:
             await getattr(self, op)(id, **arguments)
         except fencepost.NotAcquiredError as error:
-            emit("not_acquired", id=id, message=str(error))
+            fail("not_acquired", error)
         except fencepost.TicketRefusedError as error:
-            emit("refused", id=id, reason=error.reason, message=str(error))
+            fail("refused", error, reason=error.reason)
         except (fencepost.HoldCancelledError, asyncio.CancelledError):
             emit("cancelled", id=id)
         except fencepost.LeaseLostError as error:
             if op in ("detach", "move_at_most"):
-                emit("error", id=id, kind="lost", message=str(error))
+                fail("error", error, kind="lost")
             else:
                 emit("released", id=id, lost=True)
         except fencepost.InvalidArgumentError as error:
-            emit("error", id=id, kind="invalid", field=error.field, message=str(error))
+            fail("error", error, kind="invalid", field=error.field)
         except fencepost.ClientClosedError as error:
-            emit("error", id=id, kind="closed", message=str(error))
+            fail("error", error, kind="closed")
         except fencepost.CallFailedError as error:
             code = {} if error.code is None else {"code": error.code}
-            emit(
-                "error",
-                id=id,
-                kind="failed",
-                message=str(error),
-                effect=error.can_have_had_effect,
-                **code,
-            )
+            fail("error", error, kind="failed", effect=error.can_have_had_effect, **code)
 
     async def hold(self, id, resource, **fields):
         await self._hold(id, self.client.hold(resource, **options(**fields)))
@@ -247,6 +252,13 @@ class Driver:
 
     async def release_ticket(self, id: str, ticket: str) -> None:
         emit("ticket_released", id=id, ok=await self.style.release_ticket(ticket))
+
+    async def renew_ticket(self, id: str, ticket: str) -> None:
+        await self.style.renew_ticket(ticket)
+        emit("ticket_renewed", id=id)
+
+    async def ticket_of(self, id: str, resource: str, owner: str) -> None:
+        emit("ticket_found", id=id, ticket=await self.style.ticket_of(resource, owner))
 
     async def move_at_most(self, id: str, at_most_ms: int) -> None:
         self.blocks[id].leases[0].move_at_most(at_most_ms / 1000)

@@ -93,10 +93,13 @@ def test_ticket(client: Client) -> None:
     with client.hold("datasets/7") as lease:
         ticket = lease.detach(keep=600)
 
-    with client.resume(ticket) as resumed:  # in a worker
-        assert resumed.token > lease.token
+    with client.resume(ticket) as failed:  # in a worker, whose work meets a temporary error
+        ticket = failed.detach(keep=600)  # The retry needs this new ticket.
 
-    # A task queue may deliver the ticket twice.
+    with client.resume(ticket) as retry:
+        assert retry.token > failed.token > lease.token
+
+    # A task queue may deliver the ticket twice. A refusal does not mean that the work is done.
     with pytest.raises(fencepost.TicketRefusedError) as refusal, client.resume(ticket):
         pass
     assert refusal.value.reason == "used"
@@ -107,6 +110,16 @@ def test_release_a_ticket(client: Client) -> None:
         ticket = lease.detach(keep=600)
     client.release_ticket(ticket)  # The task could not be queued.
     assert client.inspect("datasets/7").token is None
+
+
+def test_find_and_renew_a_ticket(client: Client) -> None:
+    with client.hold("orders/7", owner="job-4711") as lease:
+        lease.detach(keep=600)
+
+    ticket = client.ticket_of("orders/7", "job-4711")  # in another process
+    assert ticket
+    client.renew_ticket(ticket)  # Another 600 s.
+    assert client.release_ticket(ticket)
 
 
 def test_minimum_hold(client: Client) -> None:
@@ -135,8 +148,9 @@ def test_maximum_hold(client: Client) -> None:
 
 def test_timeout(cluster: MemoryCluster, client: Client) -> None:
     cluster.set_available(False)
-    with pytest.raises(fencepost.CallFailedError), client.hold("reports", timeout=0.1):
+    with pytest.raises(fencepost.CallFailedError) as failure, client.hold("reports", timeout=0.1):
         pass
+    assert failure.value.is_temporary  # Run the job again later.
     cluster.set_available(True)
 
 

@@ -60,6 +60,7 @@ class FakeCluster:
     def __init__(self):
         self.denied = set()  # resources that no Renew may name
         self.listed: list[str] = []  # resources that List shows as held
+        self.after_watch = lambda context: None  # runs after the only message of a watch
         self.calls = defaultdict(list)
         self.steps = defaultdict(deque)
         self.leader = ""
@@ -168,3 +169,4 @@ class FakeNode(
 
     def Watch(self, request, context):
         yield self._answer(request, context, pb.WatchResponse)
+        self.cluster.after_watch(context)

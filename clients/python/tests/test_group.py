@@ -12,12 +12,14 @@ from fencepost import (
     CallFailedError,
     Client,
     ClientClosedError,
+    Event,
     HoldCancelledError,
     InvalidArgumentError,
     LeaseLostError,
     NotAcquiredError,
     _clock,
 )
+from fencepost.testing import MemoryCluster
 from fencepost.v1 import issuer_pb2 as pb
 
 
@@ -117,3 +119,47 @@ def test_revocation_at_the_release_is_a_loss(cluster: FakeCluster, client: Clien
     cluster.script("Release", None, {"ended": {"how": pb.ENDED_HOW_REVOKED}})
     with pytest.raises(LeaseLostError, match="revoked"), client.hold_all(["a", "b"]):
         pass
+
+
+def test_others_are_tried_at_once_and_withdrawn_after_a_cancellation(
+    cluster: FakeCluster, client: Client, background: Callable[..., Future[object]]
+) -> None:
+    cluster.script("Acquire", None, hang, hang)
+    hold = client.hold_all(["a", "b", "c"], wait=3600)
+    entered = background(hold.acquire)
+    cluster.await_calls("Acquire", 3)
+    hold.cancel()
+    assert isinstance(entered.exception(PATIENCE), HoldCancelledError)
+    assert [request.wait_ms > 0 for request in cluster.requests("Acquire")] == [True, False, False]
+    assert sorted(cluster.resources("Withdraw")) == ["b", "c"]
+    assert cluster.resources("Release") == ["a"]
+
+
+def test_waiter_gives_back_later_resources_without_events_or_a_minimum_hold(
+    background: Callable[..., Future[Any]],
+) -> None:
+    memory = MemoryCluster.isolated()
+    events: list[Event] = []
+    occupied = memory.occupy("c")
+    with memory.client(listener=events.append) as client:
+        entered = background(client.hold_all(list("abcd"), wait=3600, at_least=600).acquire)
+        eventually(lambda: client.inspect("c").waiters)
+        assert [name for name in "abd" if client.inspect(name).token] == ["a", "b"]
+        memory.revoke("c")
+        group = entered.result(PATIENCE)
+        # The third token went to the try of "d".
+        assert [lease.token - occupied for lease in group.values()] == [1, 2, 4, 5]
+        eventually(lambda: len(events) >= 4)
+        assert [(e.kind, e.resource) for e in events] == [("acquired", name) for name in "abcd"]
+
+
+def test_tries_beyond_a_quota_are_repeated_in_order(cluster: FakeCluster, client: Client) -> None:
+    cluster.script("Acquire", None, *[fail("RESOURCE_EXHAUSTED", "LIMIT", effect="none")] * 2)
+    with client.hold_all(["a", "b", "c"], wait=PATIENCE):
+        assert cluster.resources("Acquire")[3:] == ["b", "c"]
+
+
+def test_try_outlasts_the_timeout_during_a_wait(cluster: FakeCluster, client: Client) -> None:
+    cluster.script("Acquire", None, fail("UNAVAILABLE", retry_after_ms="200"))
+    with client.hold_all(["a", "b", "c"], wait=PATIENCE, timeout=0.1):
+        assert [request.wait_ms for request in cluster.requests("Acquire")[1:]] == [0, 0, 0]

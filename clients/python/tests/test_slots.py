@@ -18,8 +18,10 @@ from fencepost import (
     HoldCancelledError,
     InvalidArgumentError,
     NotAcquiredError,
+    _slot_watch,
     _slots,
 )
+from fencepost.testing import MemoryCluster
 
 QUEUE = "s/slots/queue"
 FULL = ["s/slots/0", "s/slots/1"]
@@ -193,3 +195,112 @@ def test_list_outlasts_the_timeout_during_a_wait(cluster: FakeCluster) -> None:
     cluster.script("List", fail("RESOURCE_EXHAUSTED", retry_after_ms="2100"))
     with Client(cluster.endpoints, timeout=2) as client, client.hold_slot("s", 2, wait=PATIENCE):
         assert len(cluster.requests("List")) == 2
+
+
+@pytest.fixture
+def _no_polling(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_slot_watch, "POLL_INTERVAL", 3600)
+    monkeypatch.setattr(_slot_watch, "_WATCHED_POLL_INTERVAL", 3600)
+
+
+@pytest.mark.usefixtures("_no_polling")
+@pytest.mark.parametrize("loses_race", [False, True])
+def test_first_waiter_tries_a_freed_slot_without_a_list(
+    cluster: FakeCluster, client: Client, loses_race: bool
+) -> None:
+    changes = [("SUPERSEDED", 0), ("GRANTED", 0), ("RELEASED", 2), ("EXPIRED", 1)]
+    events = [{"kind": f"WATCH_EVENT_KIND_{k}", "resource": f"s/slots/{n}"} for k, n in changes]
+    ended = threading.Event()
+    cluster.after_watch = hang
+
+    def report(context: grpc.ServicerContext) -> dict[str, Any]:
+        context.add_callback(ended.set)
+        return {"events": events}
+
+    cluster.script("Watch", report)
+    cluster.script("List", page("0", "1"), page("0", "1", "queue"))
+    cluster.script("Inspect", *[{"position": 2}] * 100)
+    cluster.script("Acquire", None, {"held": {"holder": "other"}} if loses_race else None)
+    with client.hold_slot("s", 2, wait=PATIENCE):
+        assert ended.wait(PATIENCE)
+    assert cluster.resources("Acquire") == [QUEUE, "s/slots/1"] + ["s/slots/0"] * loses_race
+    assert len(cluster.requests("List")) == 2 + loses_race
+    (watch,) = cluster.requests("Watch")
+    assert (watch.prefix, watch.after.index) == ("s/slots/", cluster.applied_index)
+
+
+@pytest.mark.parametrize("step", [fail("PERMISSION_DENIED"), fail("UNAVAILABLE"), hang, None])
+def test_waiter_polls_quietly_without_a_working_watch(
+    cluster: FakeCluster,
+    client: Client,
+    background: Callable[..., Future[object]],
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    step: object,
+) -> None:
+    monkeypatch.setattr(_slot_watch, "_WATCHED_POLL_INTERVAL", 3600)
+    cluster.listed = FULL
+    cluster.script("Watch", step)
+    entered = background(client.hold_slot("s", 2, wait=3600).acquire)
+    cluster.await_calls("Watch")
+    cluster.await_calls("List", 4)
+    cluster.listed = []
+    entered.result(PATIENCE)
+    (watch,) = cluster.calls["Watch"]
+    assert cluster.calls["List"][-1].node is watch.node
+    assert not caplog.messages
+
+
+@pytest.mark.usefixtures("_no_polling")
+def test_watch_in_memory_reports_an_expiry(background: Callable[..., Future[object]]) -> None:
+    with MemoryCluster.isolated().client() as client:
+        client.hold_slot("s", 1).acquire().detach(keep=0.3)
+        assert background(client.hold_slot("s", 1, wait=3600).acquire).result(PATIENCE)
+
+
+@pytest.mark.usefixtures("_no_polling")
+def test_waiter_behind_enough_callers_of_its_client_only_queues(
+    cluster: FakeCluster, client: Client, background: Callable[..., Future[object]]
+) -> None:
+    def wait_out(_: grpc.ServicerContext) -> dict[str, Any]:
+        time.sleep(0.3)  # Three of the shortest pauses.
+        return {"left": {"how": "LEFT_HOW_WAITED_OUT"}}
+
+    cluster.listed = ["s/slots/0"]
+    cluster.script("Acquire", None, wait_out)
+    first = client.hold_slot("s", 1, wait=3600)
+    entered = background(first.acquire)
+    cluster.await_calls("Watch")
+    cluster.calls.clear()
+    with pytest.raises(NotAcquiredError):
+        client.hold_slot("s", 1, wait=PATIENCE).acquire()
+    assert cluster.requests("List") == cluster.requests("Inspect") == []
+
+    # Callers that have left no longer count.
+    first.cancel()
+    assert isinstance(entered.exception(PATIENCE), HoldCancelledError)
+    cluster.listed = []
+    with client.hold_slot("s", 1, wait=PATIENCE):
+        assert cluster.resources("Acquire") == [QUEUE, "s/slots/0"]
+    assert not cluster.requests("Watch")
+
+
+def test_pause_grows_with_the_callers_ahead(
+    cluster: FakeCluster, client: Client, background: Callable[..., Future[object]]
+) -> None:
+    cluster.listed = [*FULL, QUEUE]
+    cluster.script("Acquire", hang)
+    cluster.script("Inspect", {"position": 10})
+    background(client.hold_slot("s", 2, wait=3600).acquire)
+    cluster.await_calls("Inspect", 2)
+    first, second, *_ = cluster.calls["Inspect"]
+    assert second.time - first.time >= 0.49
+
+
+def test_caller_in_a_burst_queues_after_one_lost_race(
+    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_slots, "_BURST_PER_SLOT", 0)
+    cluster.script("Acquire", {"held": {"holder": "other"}})
+    with client.hold_slot("s", 1, wait=PATIENCE):
+        assert cluster.resources("Acquire") == ["s/slots/0", QUEUE, "s/slots/0"]

@@ -4,10 +4,10 @@ import math
 import secrets
 
 from . import _clock
-from ._call import ATTEMPT_SECONDS, longest_wait
+from ._call import ATTEMPT_SECONDS, longest_wait, out_of_time
 from ._call_limit import Budget
 from ._cleanup import CleanupJob
-from ._errors import CallFailedError, LeaseLostError, NotAcquiredError
+from ._errors import CallFailedError, LeaseLostError, NotAcquiredError, temporary_failure
 from ._lease import Grant
 from ._limits import Limits
 from ._node import Code
@@ -51,10 +51,7 @@ class Acquisition:
         wait, wait_end = self._wait, _clock.monotonic() + self._wait
         while not (grant := await self._acquire(min(wait, SECONDS_MAX))):
             if self.budget.remaining() <= 0:
-                message = f"no grant of {self.resource} was confirmed in time"
-                error = CallFailedError(message, Code.DEADLINE_EXCEEDED.value[0])
-                error._is_outage = True
-                raise error
+                raise out_of_time(f"no grant of {self.resource} was confirmed in time")
             wait = max(0, wait_end - _clock.monotonic())
         self._grant, grant.limits = grant, self._limits
         self._services.on_grant(grant)
@@ -136,7 +133,7 @@ class Acquisition:
             case "ended":
                 self._raise_unless_expired(response.ended)
             case _:
-                raise CallFailedError(f"the cluster has ended the request for {self.resource}")
+                raise temporary_failure(f"the cluster has ended the request for {self.resource}")
         return None
 
     async def _confirm(self, granted: pb.Granted, first_sent: _clock.Instant) -> Grant | None:
@@ -178,4 +175,4 @@ class Acquisition:
 
     def _raise_unless_expired(self, ended: pb.Ended) -> None:
         if ended.how != pb.ENDED_HOW_EXPIRED:
-            raise CallFailedError(f"the grant of {self.resource} has ended: {end_reason(ended)}")
+            raise temporary_failure(f"the grant of {self.resource} has ended: {end_reason(ended)}")

@@ -23,6 +23,7 @@ from .v1.guard_pb2 import AdmitRequest
 from .v1.issuer_pb2 import (
     AcquireRequest,
     ReleaseRequest,
+    RenewRequest,
     ResumeRequest,
     WatchRequest,
     WatchResponse,
@@ -34,7 +35,7 @@ _WARNING_DELAY = 3.0
 _WARNING_INTERVAL = 60.0
 # The longest that a waiting Acquire counts as a call in progress. This paces a burst of them.
 _SENDING_SECONDS = 0.01
-_WITH_EFFECT = (AcquireRequest, ResumeRequest, ReleaseRequest, AdmitRequest)
+_WITH_EFFECT = (AcquireRequest, ResumeRequest, RenewRequest, ReleaseRequest, AdmitRequest)
 
 
 class Reply(NamedTuple):
@@ -179,6 +180,21 @@ class Calls:
             attempt, budget, lambda e: e.retryable or e.code is Code.RESOURCE_EXHAUSTED
         )
 
+    async def watch_once(
+        self, request: WatchRequest, receive: Callable[[WatchResponse], None]
+    ) -> None:
+        """Like `watch`, but ends at the first failure, which does not count against the node."""
+
+        def advance(response: WatchResponse) -> None:
+            receive(response)
+            request.after.CopyFrom(response.cursor)
+
+        backoff = Backoff()
+        node = self._router.choose(backoff)
+        connection = node.connection()
+        call = connection.watch(request, advance)
+        await self._while_alive(node, connection, call, backoff, Budget(math.inf))
+
     def explain(self, error: AttemptError) -> str:
         return self._router.explain(error)
 
@@ -262,6 +278,7 @@ class Calls:
         code = int(error.code.value[0])
         failure = CallFailedError(self.explain(error), code, budget.can_have_had_effect)
         failure._is_outage = error.unavailable and error.code is not Code.RESOURCE_EXHAUSTED
+        failure.is_temporary |= error.unavailable
         failure._is_limit = error.is_limit
         return failure
 
@@ -315,6 +332,12 @@ class Calls:
         finally:
             if not attempt.cancel() and not attempt.cancelled():
                 attempt.exception()  # Or asyncio logs an error that raced with a cancellation.
+
+
+def out_of_time(message: str) -> CallFailedError:
+    error = CallFailedError(message, Code.DEADLINE_EXCEEDED.value[0])
+    error._is_outage = True
+    return error
 
 
 def longest_wait(wait: float) -> float:

@@ -18,8 +18,8 @@ from ._hold import Hold, finish
 from ._holders import CurrentHolder, Holders
 from ._limits import Duration, Limits
 from ._operation import Operation, Services
-from ._promise import Promise
-from ._resume import ResumeHold, TicketRelease
+from ._owner import TicketSearch
+from ._resume import ResumeHold, TicketRelease, TicketRenewal
 from ._runtime import Runtime, Transport
 from ._slots import SlotHold
 from ._threads import require_waiting
@@ -112,6 +112,7 @@ class Client:
         at_least: Duration | None = None,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
+        owner: str | None = None,
     ) -> Hold:
         """Holds a lock during a `with` or `async with` block, and renews its lease.
 
@@ -126,9 +127,12 @@ class Client:
                 even if the block still runs. `Lease.move_at_most` moves this limit.
             timeout: Replaces the client's `timeout` for this hold. In an outage, entering fails
                 after `wait` plus this time.
+            owner: A name such as a job id, by which `ticket_of` finds the lock: 1 to 44 characters,
+                without a slash. Two holds with one owner still exclude each other.
         """
         wait = _validate.seconds("wait", wait, 0)
-        return Hold(self, resource, ttl, wait, Limits.parse(at_least, at_most, timeout))
+        limits = Limits.parse(at_least, at_most, timeout)
+        return Hold(self, resource, ttl, wait, limits, owner)
 
     def hold_slot(
         self,
@@ -140,6 +144,7 @@ class Client:
         at_least: Duration | None = None,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
+        owner: str | None = None,
     ) -> Hold:
         """Like `hold`, but for a semaphore: at most `slots` blocks (1 to 64) run at once.
 
@@ -149,7 +154,8 @@ class Client:
         so each slot needs its own mark in a guard.
         """
         wait = _validate.seconds("wait", wait, 0)
-        return SlotHold(self, resource, slots, ttl, wait, Limits.parse(at_least, at_most, timeout))
+        limits = Limits.parse(at_least, at_most, timeout)
+        return SlotHold(self, resource, slots, ttl, wait, limits, owner)
 
     def hold_all(
         self,
@@ -160,14 +166,16 @@ class Client:
         at_least: Duration | None = None,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
+        owner: str | None = None,
     ) -> GroupHold:
         """Like `hold`, but for 1 to 64 resources. The block gets a `LeaseGroup`.
 
-        It ignores duplicates, and acquires the locks in sorted order, so that two calls cannot
+        It ignores duplicates, and waits for the locks in sorted order, so that two calls cannot
         deadlock. They share one wait, during which the earlier locks are held.
         """
         wait = _validate.seconds("wait", wait, 0)
-        return GroupHold(self, resources, ttl, wait, Limits.parse(at_least, at_most, timeout))
+        limits = Limits.parse(at_least, at_most, timeout)
+        return GroupHold(self, resources, ttl, wait, limits, owner)
 
     def elect(
         self,
@@ -177,12 +185,14 @@ class Client:
         at_least: Duration | None = None,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
+        owner: str | None = None,
     ) -> Hold:
         """Like `hold`, but waits without a limit, also through outages. The block is the term.
 
         During an outage, the listener gets "not_acquired" as "unavailable" after each `timeout`.
         """
-        return Hold(self, resource, ttl, math.inf, Limits.parse(at_least, at_most, timeout))
+        limits = Limits.parse(at_least, at_most, timeout)
+        return Hold(self, resource, ttl, math.inf, limits, owner)
 
     def resume(
         self,
@@ -207,16 +217,35 @@ class Client:
         Returns whether this call or an earlier one has released it. It does nothing to a ticket
         that was resumed or has expired.
         """
-        require_waiting()
-        result = self._release_ticket(ticket)
-        result.wait()
-        return result.get()
+        return self._run(TicketRelease(ticket, self._runtime.timeout))
 
     async def arelease_ticket(self, ticket: str) -> bool:
         """`release_ticket` for asyncio. A cancelled call continues in the background."""
-        result = self._release_ticket(ticket)
-        await result.await_done()
-        return result.get()
+        return await self._arun(TicketRelease(ticket, self._runtime.timeout))
+
+    def renew_ticket(self, ticket: str) -> None:
+        """Keeps a ticket valid for another `keep` from now. It is safe to repeat.
+
+        It raises `TicketRefusedError` as `resume` does. A failure never releases the lock.
+        """
+        self._run(TicketRenewal(ticket, self._runtime.timeout))
+
+    async def arenew_ticket(self, ticket: str) -> None:
+        """`renew_ticket` for asyncio. A cancelled call continues in the background."""
+        await self._arun(TicketRenewal(ticket, self._runtime.timeout))
+
+    def ticket_of(self, resource: str, owner: str) -> str | None:
+        """Returns a ticket for the lock if its hold had this `owner`, and otherwise None.
+
+        Use it for recovery, renewal and release. It also finds the lock of a running worker, and
+        to resume or release that ticket evicts the worker. Use a new owner for each job, or a
+        repeated release can free the lock of a later one. For a semaphore, name the slot.
+        """
+        return self._run(TicketSearch(resource, owner))
+
+    async def aticket_of(self, resource: str, owner: str) -> str | None:
+        """`ticket_of` for asyncio."""
+        return await self._arun(TicketSearch(resource, owner))
 
     @overload
     def locked(
@@ -228,6 +257,7 @@ class Client:
         at_least: Duration | None = None,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
+        owner: str | Callable[..., str] | None = None,
         skip_if_busy: Literal[False] = False,
     ) -> Callable[[Callable[P, R]], Callable[P, R]]: ...
 
@@ -241,6 +271,7 @@ class Client:
         at_least: Duration | None = None,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
+        owner: str | Callable[..., str] | None = None,
         skip_if_busy: bool,
     ) -> Callable[[Callable[P, Any]], Callable[P, Any]]: ...
 
@@ -253,6 +284,7 @@ class Client:
         at_least: Duration | None = None,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
+        owner: str | Callable[..., str] | None = None,
         skip_if_busy: bool = False,
     ) -> Callable[[Any], Any]:
         """Returns a decorator that runs each call of a function, sync or async, in a new `hold`.
@@ -261,17 +293,27 @@ class Client:
 
         Args:
             resource: What to lock, or a function that gets the arguments of a call and returns it.
+            owner: As for `hold`, or such a function.
             skip_if_busy: Return None instead of raising `NotAcquiredError` for this lock. The error
                 of a hold inside the function is still raised.
         """
 
-        def hold(name: str) -> Hold:
+        def hold(name: str, owner: str | None) -> Hold:
             return self.hold(
-                name, ttl=ttl, wait=wait, at_least=at_least, at_most=at_most, timeout=timeout
+                name,
+                ttl=ttl,
+                wait=wait,
+                at_least=at_least,
+                at_most=at_most,
+                timeout=timeout,
+                owner=owner,
             )
 
         def new_hold(*args: Any, **kwargs: Any) -> Hold:
-            return hold(resource(*args, **kwargs) if callable(resource) else resource)
+            return hold(
+                resource(*args, **kwargs) if callable(resource) else resource,
+                owner(*args, **kwargs) if callable(owner) else owner,
+            )
 
         def decorator(*args: Any, **kwargs: Any) -> Any:
             sample._is_unused = False
@@ -282,7 +324,10 @@ class Client:
             return decorate(args[0], new_hold, skip_if_busy)
 
         # Invalid arguments fail now, not at the first call. This also warns of an unused decorator.
-        sample = hold("a computed resource" if callable(resource) else resource)
+        sample = hold(
+            "a computed resource" if callable(resource) else resource,
+            None if callable(owner) else owner,
+        )
         return decorator
 
     def holders(self, resource: str) -> Holders:
@@ -295,16 +340,11 @@ class Client:
 
     def inspect(self, resource: str) -> Inspection:
         """Returns who holds a resource. This may change before the caller uses it."""
-        require_waiting()
-        result = self._inspect(resource)
-        result.wait()
-        return result.get()
+        return self._run(_Inspect(resource))
 
     async def ainspect(self, resource: str) -> Inspection:
         """`inspect` for asyncio."""
-        result = self._inspect(resource)
-        await result.await_done()
-        return result.get()
+        return await self._arun(_Inspect(resource))
 
     def admit(self, token: Token, *, once: bool = False) -> None:
         """Presents a lease or a `Fence` to the cluster's guard register, which raises its mark.
@@ -362,21 +402,22 @@ class Client:
     def __reduce__(self) -> NoReturn:
         raise TypeError("a Client cannot be pickled; create one in the other process")
 
-    def _release_ticket(self, ticket: str) -> Promise[bool]:
-        operation = TicketRelease(ticket, self._runtime.timeout)
+    def _run(self, operation: Operation[R]) -> R:
+        require_waiting()
         self._runtime.start(operation)
-        return operation.result
+        operation.result.wait()
+        return operation.result.get()
 
-    def _inspect(self, resource: str) -> Promise[Inspection]:
-        operation = _Inspect(_validate.name("resource", resource))
+    async def _arun(self, operation: Operation[R]) -> R:
         self._runtime.start(operation)
-        return operation.result
+        await operation.result.await_done()
+        return operation.result.get()
 
 
 class _Inspect(Operation[Inspection]):
     def __init__(self, resource: str) -> None:
         super().__init__()
-        self._request = InspectRequest(resource=resource)
+        self._request = InspectRequest(resource=_validate.name("resource", resource))
 
     async def work(self, services: Services) -> None:
         response, _ = await services.calls.call(lambda: self._request)

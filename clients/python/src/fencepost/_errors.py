@@ -2,16 +2,25 @@
 
 import copy
 
+CLOSED = "the client is closed"
+# CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, ABORTED, INTERNAL and UNAVAILABLE.
+# The guards use this module, and do not import gRPC.
+_TEMPORARY_CODES = (1, 2, 4, 8, 10, 13, 14)
+
 
 class FencepostError(Exception):
     """The base of all errors of this package.
 
     `can_have_had_effect` is true if the failed call may have acquired a lock or joined a queue. The
     client undoes that in the background. After `admit`, it means that the mark may have risen,
-    and after `release_ticket`, that the lock may be released.
+    and after `release_ticket` or `renew_ticket`, that the lock may be released or renewed.
+
+    `is_temporary` is true if running the same job again later can succeed: after an outage, a
+    timeout, an overload, a quota, a busy lock or a lost lease.
     """
 
     can_have_had_effect = False
+    is_temporary = False
 
 
 class InvalidArgumentError(FencepostError, ValueError):
@@ -32,6 +41,8 @@ class NotAcquiredError(FencepostError):
     The error of a nested hold passes through the outer blocks, so compare `resource` with yours.
     """
 
+    is_temporary = True
+
     def __init__(self, resource: str, holder: str | None, *, message: str = "") -> None:
         super().__init__(resource, holder)
         self.resource = resource
@@ -43,7 +54,7 @@ class NotAcquiredError(FencepostError):
 
 
 class TicketRefusedError(FencepostError):
-    """A ticket for `resource` cannot be resumed, now or later.
+    """A ticket for `resource` cannot be resumed or renewed, now or later.
 
     `reason` is "used", "released", "expired", "revoked" or "unknown". None of them means that the
     work is done: the process that has used the ticket may have crashed.
@@ -68,6 +79,7 @@ class LeaseLostError(FencepostError):
         super().__init__(resource, reason)
         self.resource = resource
         self.reason = reason
+        self.is_temporary = reason != CLOSED
 
     def __str__(self) -> str:
         return f"the lease of {self.resource} is lost: {self.reason}"
@@ -84,6 +96,7 @@ class CallFailedError(FencepostError):
     ) -> None:
         super().__init__(message)
         self.code = code
+        self.is_temporary = code in _TEMPORARY_CODES
         self.can_have_had_effect = can_have_had_effect
 
 
@@ -97,6 +110,13 @@ class ClientClosedError(FencepostError):
     """The client is closed."""
 
     can_have_had_effect = True
+
+
+def temporary_failure(message: str) -> CallFailedError:
+    """Returns a temporary error that has no gRPC status."""
+    error = CallFailedError(message)
+    error.is_temporary = True
+    return error
 
 
 def with_effect(error: Exception, can_have_had_effect: bool) -> Exception:

@@ -1,19 +1,25 @@
-"""The hold of several resources, which are acquired one after the other."""
+"""The hold of several resources.
+
+A caller waits only while it holds a prefix of its sorted list, so holds cannot deadlock.
+"""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import timedelta
 from typing import NoReturn
 
 from . import _validate
-from ._errors import InvalidArgumentError, LeaseLostError
+from ._acquisition import Acquisition
+from ._call import out_of_time
+from ._call_limit import Budget
+from ._errors import CallFailedError, InvalidArgumentError, LeaseLostError, NotAcquiredError
 from ._hold import BaseHold
 from ._holding import Holding, Terms, incomplete
-from ._lease import Lease
+from ._lease import Grant, Lease
 from ._lease_group import LeaseGroup
 from ._limits import Duration, Limits
 from ._operation import Services
-from ._runtime import Owner
+from ._runtime import ParentClient
 
 _RESOURCES_MAX = 64
 
@@ -27,11 +33,12 @@ class GroupHold(BaseHold[LeaseGroup]):
 
     def __init__(
         self,
-        client: Owner,
+        client: ParentClient,
         resources: Iterable[str],
         ttl: float | timedelta | None,
         wait: float,
         limits: Limits | None = None,
+        owner: str | None = None,
     ) -> None:
         if isinstance(resources, str | bytes) or not isinstance(resources, Iterable):
             reason = f"must be a list of names, not {type(resources).__name__}"
@@ -41,7 +48,7 @@ class GroupHold(BaseHold[LeaseGroup]):
         if not 1 <= len(self._resources) <= _RESOURCES_MAX:
             reason = f"must be 1 to {_RESOURCES_MAX} different names, not {len(self._resources)}"
             raise InvalidArgumentError("resources", reason)
-        super().__init__(client, ", ".join(self._resources), ttl, wait, limits)
+        super().__init__(client, ", ".join(self._resources), ttl, wait, limits, owner)
 
     def _holding(self, terms: Terms) -> Holding:
         return _GroupHolding(self._resources, terms)
@@ -68,9 +75,57 @@ class _GroupHolding(Holding):
             if not self.result.is_done():
                 loop.call_soon_threadsafe(give_up, loss)
 
-        for resource in self._names:
-            grant = await self._take(services, resource, self._remaining_wait())
+        def accept(grant: Grant) -> None:
             self._report_acquired()
             grant.listen(on_lost)
+
+        accept(await self._take(services, self._names[0], self._remaining_wait()))
+        # Without a wait, two overlapping holds could both fail at each other's tries.
+        if len(self._names) > 2 and self._remaining_wait():
+            await self._try_others(services, accept)
+        for resource in self._names[len(self._grants) :]:
+            accept(await self._take(services, resource, self._remaining_wait()))
         self._require_leases()
         await self._hold()
+
+    async def _try_others(self, services: Services, accept: Callable[[Grant], None]) -> None:
+        """Tries all other resources at once, and keeps those before the first that is refused."""
+        terms = self.terms
+        parts = [
+            Acquisition(services, resource, terms.holder, terms.ttl, 0, terms.limits)
+            for resource in self._names[1:]
+        ]
+        outcomes = await asyncio.gather(*map(self._try, parts), return_exceptions=True)
+        surplus, has_gap = [], False
+        for part, outcome in zip(parts, outcomes, strict=True):
+            if isinstance(outcome, BaseException):
+                raise outcome
+            if outcome is None:
+                has_gap = True
+            elif has_gap:
+                surplus.append(part)
+            else:
+                accept(self._keep(outcome))
+        await self._give_back(surplus)
+
+    async def _try(self, part: Acquisition) -> Grant | None:
+        # Like a waiting request, it outlasts an outage until the wait ends.
+        part.budget = Budget(self._remaining_wait() + part.timeout)
+        try:
+            return await self._acquire(part)
+        except NotAcquiredError:
+            return None
+        except CallFailedError as error:
+            # A later resource may have used up the quota, which may also have room after a wait.
+            if error._is_limit and not error.can_have_had_effect:
+                return None
+            raise
+
+    async def _give_back(self, parts: list[Acquisition]) -> None:
+        """Releases locks, and waits for that. Their minimum hold has not begun."""
+        releases = {part: job.done for part in parts if (job := part.clean_up())}
+        for part, released in releases.items():
+            await released.await_within(part.budget.remaining())
+            if not released.is_done():
+                raise out_of_time(f"the release of {part.resource} was not confirmed in time")
+            self._parts.remove(part)

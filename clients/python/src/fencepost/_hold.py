@@ -15,8 +15,9 @@ from ._errors import HoldCancelledError, LeaseLostError, with_effect
 from ._holding import Holding, SingleHolding, Terms
 from ._lease import Grant, Lease
 from ._limits import Duration, Limits
+from ._owner import parse_owner
 from ._promise import Promise
-from ._runtime import Owner
+from ._runtime import ParentClient
 from ._threads import can_wait, require_waiting
 from .guard._locked_marks import current_caller
 
@@ -38,15 +39,17 @@ class BaseHold(ABC, Generic[T]):
 
     def __init__(
         self,
-        client: Owner,
+        client: ParentClient,
         name: str,
         ttl: float | timedelta | None,
         wait: float,
         limits: Limits | None = None,
+        owner: str | None = None,
     ) -> None:
         self._client = client  # keeps it from being closed as unreachable
         self._runtime = client._runtime
         self._name = name
+        self._holder_start = client._holder if owner is None else parse_owner(owner)
         self._limits = limits or Limits()
         self._ttl = self._limits.choose_ttl(ttl)
         self._wait = wait
@@ -175,7 +178,7 @@ class BaseHold(ABC, Generic[T]):
         if self._acquisition:
             raise RuntimeError("a Hold can be entered only once; call Client.hold again")
         # The name is made only now: forked copies of this object must not share it.
-        holder = _settings.unique_holder(self._client._holder)
+        holder = _settings.unique_holder(self._holder_start)
         limits = Limits(self._limits.at_least, self._limits.at_most, self._limits.timeout)
         terms = Terms(
             holder, self._ttl, self._wait, limits, current_caller(), threading.get_ident()
@@ -251,13 +254,14 @@ class Hold(BaseHold[Lease]):
 
     def __init__(
         self,
-        client: Owner,
+        client: ParentClient,
         resource: str,
         ttl: float | timedelta | None,
         wait: float,
         limits: Limits | None = None,
+        owner: str | None = None,
     ) -> None:
-        super().__init__(client, _validate.name("resource", resource), ttl, wait, limits)
+        super().__init__(client, _validate.name("resource", resource), ttl, wait, limits, owner)
 
     def _holding(self, terms: Terms) -> Holding:
         return SingleHolding([self._name], terms)

@@ -11,11 +11,11 @@ from ._errors import CallFailedError, HoldCancelledError
 from ._node import Code
 from ._operation import Operation, Services
 from ._promise import Promise
-from ._runtime import Owner
+from ._runtime import ParentClient
 from ._threads import require_waiting
 from .v1 import issuer_pb2 as pb
 
-_ENDS = (
+ENDS = (
     pb.WATCH_EVENT_KIND_RELEASED,
     pb.WATCH_EVENT_KIND_EXPIRED,
     pb.WATCH_EVENT_KIND_REVOKED,
@@ -42,7 +42,7 @@ class Holders:
     It follows the resource until it is closed or unreachable, or its `with` block ends.
     """
 
-    def __init__(self, client: Owner, resource: str) -> None:
+    def __init__(self, client: ParentClient, resource: str) -> None:
         self._client = client  # keeps it from being closed as unreachable
         self._resource = _validate.name("resource", resource)
         # By process: a forked child starts again.
@@ -143,7 +143,7 @@ class _Following(Operation[None]):
         for event in response.events:
             if event.kind == pb.WATCH_EVENT_KIND_GRANTED:
                 current = _holder(event)
-            elif event.kind in _ENDS and current and event.token.value >= current.token:
+            elif event.kind in ENDS and current and event.token.value >= current.token:
                 current = None
         self._publish(current)
 

@@ -141,7 +141,10 @@ class Lease:
 
     @property
     def holder(self) -> str:
-        """The name of this holder, without the caller's name that access control puts before it."""
+        """The name of this holder, without the caller's name that access control puts before it.
+
+        After a resume, it is the name in the ticket, which may include that of the caller.
+        """
         return self._grant.holder
 
     def headers(self) -> dict[str, str]:

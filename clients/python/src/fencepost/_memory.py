@@ -1,5 +1,6 @@
 """The locking rules of a cluster, in memory. Only an outage makes the client repeat a call."""
 
+import asyncio
 import itertools
 import math
 import secrets
@@ -172,10 +173,7 @@ class _MemoryConnection(Connection):
             case guard_pb2.AdmitRequest():
                 response = self._admit(request)
             case pb.ListRequest():
-                names = sorted(
-                    n for n in list(self._cluster.resources) if n.startswith(request.prefix)
-                )
-                states = map(self._inspect, names)
+                states = map(self._inspect, self._names(request.prefix))
                 response = pb.ListResponse(grants=[s.grant for s in states if s.HasField("grant")])
             case _:
                 assert isinstance(request, StatusRequest)
@@ -186,13 +184,27 @@ class _MemoryConnection(Connection):
     async def watch(
         self, request: pb.WatchRequest, receive: Callable[[pb.WatchResponse], None]
     ) -> Any:
-        """Reports the current state after each change, which is all that a follower needs."""
+        """A prefix covers the resources that were used before, as all slots of a waiter were."""
+        names = [request.resource] if request.resource else self._names(request.prefix)
+        followers = [asyncio.create_task(self._follow(name, receive)) for name in names]
+        try:
+            await asyncio.gather(*followers)
+        finally:
+            for follower in followers:
+                follower.cancel()
+
+    def _names(self, prefix: str) -> list[str]:
+        return sorted(name for name in list(self._cluster.resources) if name.startswith(prefix))
+
+    async def _follow(self, name: str, receive: Callable[[pb.WatchResponse], None]) -> None:
+        """Reports the current state after each change, which is all that the client needs."""
         while True:
-            with self._cluster.resource(request.resource) as resource:
+            with self._cluster.resource(name) as resource:
                 self._cluster.require_available()
                 change, rest, owner = resource.change, resource.until_expiry(), resource.owner
                 event = pb.WatchEvent(
                     kind=pb.WATCH_EVENT_KIND_GRANTED if owner else pb.WATCH_EVENT_KIND_RELEASED,
+                    resource=name,
                     holder=owner.request.holder if owner else "",
                     token=pb.Token(value=resource.last_token),
                 )
@@ -250,7 +262,9 @@ class _MemoryConnection(Connection):
 
     def _renew(self, item: pb.RenewItem) -> pb.RenewOutcome:
         with self._cluster.resource(item.resource) as resource:
-            if not resource.owner or resource.owner.token != item.token:
+            if how := resource.ended.get((item.holder, item.token)):
+                return pb.RenewOutcome(ended=pb.Ended(how=how))
+            if not resource.owner or not resource.is_held_by(item.holder, item.token):
                 return pb.RenewOutcome(unknown=pb.Unknown())
             resource.renew(resource.owner, item.ttl_ms)
             return pb.RenewOutcome(renewed=pb.Renewed(lease_ms=resource.owner.request.ttl_ms))

@@ -13,6 +13,7 @@ from ._events import EventQueue
 from ._lease import Grant
 from ._promise import Promise
 from ._renewer import Renewer
+from ._slot_callers import SlotCallers
 
 T = TypeVar("T")
 
@@ -26,6 +27,9 @@ class Services(NamedTuple):
     renewer: Renewer
     cleanup: Cleanup
     on_grant: Callable[[Grant], None]
+    # The callers of semaphores that have a wait and no slot yet, and those of them in a queue.
+    searching: SlotCallers
+    queued: SlotCallers
 
 
 class Operation(ABC, Generic[T]):

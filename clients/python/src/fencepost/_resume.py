@@ -1,4 +1,4 @@
-"""What the receiver of a ticket can do: resume it, or release it."""
+"""What the receiver of a ticket can do: resume, renew or release it."""
 
 import secrets
 from datetime import timedelta
@@ -6,13 +6,13 @@ from datetime import timedelta
 from . import _clock
 from ._acquisition import Acquisition
 from ._call_limit import Budget
-from ._errors import CallFailedError, TicketRefusedError
+from ._errors import TicketRefusedError, temporary_failure
 from ._hold import Hold
 from ._holding import Holding, Terms
 from ._lease import Grant
 from ._limits import Limits
-from ._operation import Operation, Services
-from ._runtime import Owner
+from ._operation import Operation, Services, T
+from ._runtime import ParentClient
 from ._ticket import Ticket
 from .v1 import issuer_pb2 as pb
 
@@ -26,7 +26,7 @@ _REASONS = {
 
 class ResumeHold(Hold):
     def __init__(
-        self, client: Owner, ticket: str, ttl: float | timedelta | None, limits: Limits
+        self, client: ParentClient, ticket: str, ttl: float | timedelta | None, limits: Limits
     ) -> None:
         self._ticket = Ticket.parse(ticket)
         super().__init__(client, self._ticket.resource, ttl, 0, limits)
@@ -77,17 +77,14 @@ class _Resumption(Acquisition):
                 # This returns None only when the time is over.
                 return await self._confirm(response.granted, first_sent)
             case "refused":
-                raise self._refusal(response.refused.how)
-        raise CallFailedError(f"the cluster has ended the request for {self.resource}")
+                raise _refusal(self.resource, response.refused.how)
+        raise temporary_failure(f"the cluster has ended the request for {self.resource}")
 
     def _on_failed_claim(self, outcome: pb.RenewOutcome) -> None:
-        raise self._refusal(outcome.ended.how)
-
-    def _refusal(self, how: pb.EndedHow) -> TicketRefusedError:
-        return TicketRefusedError(self.resource, _REASONS.get(how, "unknown"))
+        raise _refusal(self.resource, outcome.ended.how)
 
 
-class TicketRelease(Operation[bool]):
+class _TicketCall(Operation[T]):
     def __init__(self, ticket: str, timeout: float) -> None:
         super().__init__()
         self._ticket = Ticket.parse(ticket)
@@ -96,6 +93,8 @@ class TicketRelease(Operation[bool]):
     def can_have_had_effect(self) -> bool:
         return self._budget.can_have_had_effect
 
+
+class TicketRelease(_TicketCall[bool]):
     async def work(self, services: Services) -> None:
         resource, holder, token, _ = self._ticket
 
@@ -105,3 +104,24 @@ class TicketRelease(Operation[bool]):
 
         response, _ = await services.calls.call(request, self._budget)
         self.result.set(response.HasField("released"))
+
+
+class TicketRenewal(_TicketCall[None]):
+    async def work(self, services: Services) -> None:
+        resource, holder, token, _ = self._ticket
+        # A TTL could shorten the lease of a running worker, whose ticket `ticket_of` has found.
+        item = pb.RenewItem(resource=resource, holder=holder, token=token)
+
+        def request() -> pb.RenewRequest:
+            self._ticket.require_issuer(services.calls.cluster.issuer)
+            return pb.RenewRequest(items=[item])
+
+        response, _ = await services.calls.call(request, self._budget)
+        (outcome,) = response.outcomes
+        if not outcome.HasField("renewed"):
+            raise _refusal(resource, outcome.ended.how)
+        self.result.set(None)
+
+
+def _refusal(resource: str, how: pb.EndedHow) -> TicketRefusedError:
+    return TicketRefusedError(resource, _REASONS.get(how, "unknown"))

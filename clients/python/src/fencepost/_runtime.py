@@ -21,7 +21,14 @@ from . import _clock, _threads
 from ._call import Calls
 from ._cleanup import Cleanup
 from ._connection import GrpcConnection
-from ._errors import CallFailedError, ClientClosedError, FencepostError, with_effect
+from ._errors import (
+    CLOSED,
+    CallFailedError,
+    ClientClosedError,
+    FencepostError,
+    temporary_failure,
+    with_effect,
+)
 from ._events import EventQueue, Listener
 from ._fork import never_finalized
 from ._lease import Grant
@@ -31,8 +38,8 @@ from ._operation import Operation, Services
 from ._promise import Promise
 from ._renewer import Renewer
 from ._settings import Settings
+from ._slot_callers import SlotCallers
 
-_CLOSED = "the client is closed"
 _DONE: Promise[None] = Promise()
 _DONE.set(None)
 
@@ -65,7 +72,7 @@ class Runtime:
     def start(self, operation: Operation[Any]) -> None:
         _threads.require_real_threads()
         if self._closed:
-            raise with_effect(ClientClosedError(_CLOSED), False)
+            raise with_effect(ClientClosedError(CLOSED), False)
         worker = self._workers.get(os.getpid()) or self._start_worker()
         operation.events = worker.events
         # A worker that ends sets `end` first, and then finishes the operations that it finds.
@@ -109,16 +116,15 @@ class Runtime:
         try:
             started = _Worker(self._settings, self._transport, self._listener)
         except RuntimeError as error:
-            raise CallFailedError(
-                f"the client's thread cannot start: {error}", None, False
-            ) from None
+            failure = temporary_failure(f"the client's thread cannot start: {error}")
+            raise with_effect(failure, False) from None
         worker = self._workers.setdefault(os.getpid(), started)
         if worker is not started or self._closed:
             started.call(started.closing.set, False)
         return worker
 
 
-class Owner(Protocol):
+class ParentClient(Protocol):
     """What holds and iterators use of the `Client` that creates them."""
 
     _runtime: Runtime
@@ -144,7 +150,14 @@ class _Worker:
             calls = Calls(
                 settings, transport.connect, self._on_replaced, self.events, self._is_in_use
             )
-            self.services = Services(calls, Renewer(calls), Cleanup(calls), transport.on_grant)
+            self.services = Services(
+                calls,
+                Renewer(calls),
+                Cleanup(calls),
+                transport.on_grant,
+                SlotCallers(),
+                SlotCallers(),
+            )
             never_finalized.add(self)
             _threads.spawn("fencepost", self._run)
         except Exception:
@@ -162,7 +175,7 @@ class _Worker:
         try:
             operation.finished.listen(lambda: self.operations.pop(operation, None))
             if self.closing.is_done():
-                operation.finish(ClientClosedError(_CLOSED))
+                operation.finish(ClientClosedError(CLOSED))
             else:
                 self.operations[operation] = asyncio.create_task(operation.run(self.services))
         except Exception as error:
@@ -187,7 +200,7 @@ class _Worker:
         try:
             self._notifier.serve_this_thread()
             self._run_loop()
-            reason = _CLOSED
+            reason = CLOSED
         except BaseException as error:
             _threads.log_error(reason, error=error)
         finally:
@@ -220,13 +233,13 @@ class _Worker:
 
     async def _serve(self) -> None:
         await self.closing.await_done()
-        self.services.renewer.lose_all(_CLOSED)
+        self.services.renewer.lose_all(CLOSED)
         started = {operation: task for operation, task in self.operations.copy().items() if task}
         for operation in started:
-            operation.stop(ClientClosedError(_CLOSED))
+            operation.stop(ClientClosedError(CLOSED))
         await asyncio.gather(*started.values(), return_exceptions=True)
         await self.services.cleanup.drain(self.closing.get())
-        self.services.cleanup.give_up_all(_CLOSED)
+        self.services.cleanup.give_up_all(CLOSED)
         others = asyncio.all_tasks() - {asyncio.current_task()}
         for task in others:
             task.cancel()
@@ -235,7 +248,7 @@ class _Worker:
 
     def _abort(self, reason: str) -> None:
         """Ends all leases and operations that are left. It does not need the loop."""
-        self.end = ClientClosedError(reason) if reason == _CLOSED else CallFailedError(reason)
+        self.end = ClientClosedError(reason) if reason == CLOSED else CallFailedError(reason)
         self.services.renewer.lose_all(reason)
         self.services.cleanup.give_up_all(reason)
         for operation in self.operations.copy():

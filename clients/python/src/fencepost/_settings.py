@@ -14,6 +14,8 @@ from . import _validate
 from ._credentials import CredentialFiles, File
 from ._errors import InvalidArgumentError
 
+HOLDER_START_CHARS_MAX = 44
+
 _DEV_ENDPOINTS = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102"
 _ENDPOINT = re.compile(r"(?:https?://)?([\w.-]{1,253}|\[[\da-fA-F:.]+\]):(\d{1,5})/?", re.ASCII)
 _UNITS = {
@@ -103,7 +105,8 @@ def holder(given: str | None) -> str | None:
 
 def unique_holder(start: str | None) -> str:
     """Returns a new name of at most 55 characters. Access control needs the other 25."""
-    return f"{start or _process_name(os.getpid()):.44}:{secrets.token_hex(5)}"
+    start = start or _process_name(os.getpid())
+    return f"{start[:HOLDER_START_CHARS_MAX]}:{secrets.token_hex(5)}"
 
 
 @cache

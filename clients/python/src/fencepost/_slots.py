@@ -23,18 +23,22 @@ from ._lease import Grant
 from ._limits import Limits
 from ._operation import Services
 from ._promise import Promise
-from ._runtime import Owner
+from ._runtime import ParentClient
+from ._slot_watch import POLL_INTERVAL, SlotWatch
 from ._threads import warn
-from .v1.issuer_pb2 import InspectRequest, ListRequest
+from .v1.issuer_pb2 import InspectRequest, ListRequest, ResponseHeader
 
 _SLOTS_MAX = 64
 _NAME_CHARS_MAX = _validate.RESOURCE_CHARS_MAX - len("/slots/queue")
 _QUEUE_TTL = 5
-_LIST_INTERVAL = 0.1
 # The limit of a ListRequest.
 _PAGE_SIZE = 1000
 # How many races a caller may lose before it queues, where it cannot starve.
 _ARRIVAL_TRIES = 4
+# With more callers of one client for each slot, nearly all would lose the next race too.
+_BURST_PER_SLOT = 16
+# The shortest pause of a waiter, for each time that the callers ahead of it can fill all slots.
+_PAUSE_PER_ROUND = 0.1
 # The longest pause of a waiter, for each caller ahead of it.
 _PAUSE_PER_CALLER_MAX = 1.0
 # How long the end of a hold waits for the cleanup of the queue.
@@ -44,18 +48,19 @@ _QUEUE_RELEASE_SECONDS = 1.0
 class SlotHold(Hold):
     def __init__(
         self,
-        client: Owner,
+        client: ParentClient,
         resource: str,
         slots: int,
         ttl: float | timedelta | None,
         wait: float,
         limits: Limits | None = None,
+        owner: str | None = None,
     ) -> None:
         name = _validate.name("resource", resource, _NAME_CHARS_MAX)
         if isinstance(slots, bool) or not isinstance(slots, int) or not 1 <= slots <= _SLOTS_MAX:
             reason = f"must be an integer from 1 to {_SLOTS_MAX}, not {slots!r}"
             raise InvalidArgumentError("slots", reason)
-        super().__init__(client, name, ttl, wait, limits)
+        super().__init__(client, name, ttl, wait, limits, owner)
         self._slots = slots
 
     def _holding(self, terms: Terms) -> Holding:
@@ -71,6 +76,8 @@ class _SlotSearch(Holding):
         resources = [f"{self._prefix}{n}" for n in range(_SLOTS_MAX)]
         self._slots, self._beyond = resources[:slots], resources[slots:]
         self._warned = False
+        # From the first page of the last List.
+        self._listed = ResponseHeader()
         # The request for the queue lock, which runs beside the search.
         self._turn: asyncio.Task[Grant] | None = None
         # Leaves the queue while the work runs.
@@ -88,10 +95,11 @@ class _SlotSearch(Holding):
 
     async def work(self, services: Services) -> None:
         if self.terms.wait:
-            await self._try_on_arrival(services)
-            if not self._grants:
-                with suppress(NotAcquiredError):
-                    await self._wait(services)
+            with services.searching.joined(self._name, self):
+                await self._try_on_arrival(services)
+                if not self._grants:
+                    with suppress(NotAcquiredError), services.queued.joined(self._name, self):
+                        await self._wait(services)
         else:
             spare, others_wait = await self._spare(services.calls)
             if not others_wait:
@@ -107,12 +115,15 @@ class _SlotSearch(Holding):
         """Tries the lowest spare slot, and random ones after it has lost a race."""
         calls = services.calls
         for lost in range(_ARRIVAL_TRIES):
+            if len(services.queued.of(self._name)) >= len(self._slots):
+                return  # No slot can be spare.
             spare, others_wait = await self._spare(calls)
             if spare and others_wait:
                 spare, _ = await self._spare(calls, await self._count_ahead(calls))
             if spare:
                 await self._try_slots([secrets.choice(spare) if lost else spare[0]], services)
-            if self._grants or not spare:
+            is_burst = len(services.searching.of(self._name)) > _BURST_PER_SLOT * len(self._slots)
+            if self._grants or not spare or is_burst:
                 return
 
     async def _wait(self, services: Services) -> None:
@@ -139,12 +150,14 @@ class _SlotSearch(Holding):
 
     async def _poll_behind_others(self, turn: asyncio.Task[Grant], services: Services) -> None:
         """Looks for a spare slot until it has one, or the request for the queue lock has ended."""
-        joined, most_ahead, pause = _clock.monotonic(), 1, _LIST_INTERVAL
+        own = services.queued.of(self._name)
+        joined, most_ahead, pause = _clock.monotonic(), 1, self._shortest_pause(len(own) - 1)
         while not self._grants:
             await asyncio.wait([turn], timeout=pause)
             if turn.done():
                 return
-            ahead = await self._count_ahead(services.calls)
+            if (ahead := own.index(self)) < len(self._slots):
+                ahead = await self._count_ahead(services.calls)
             spare, _ = await self._spare(services.calls, ahead)
             try:
                 await self._try_slots(spare, services)
@@ -154,15 +167,25 @@ class _SlotSearch(Holding):
                     raise
             most_ahead = max(most_ahead, ahead)
             pause = (_clock.monotonic() - joined) / 2 * ahead / most_ahead
-            pause = max(_LIST_INTERVAL, min(pause, ahead * _PAUSE_PER_CALLER_MAX))
+            pause = max(self._shortest_pause(ahead), min(pause, ahead * _PAUSE_PER_CALLER_MAX))
+
+    def _shortest_pause(self, ahead: int) -> float:
+        return max(POLL_INTERVAL, ahead // len(self._slots) * _PAUSE_PER_ROUND)
 
     async def _poll_as_first(self, services: Services) -> None:
-        while True:
-            spare, _ = await self._spare(services.calls)
-            await self._try_slots(spare, services)
-            if self._grants or not self._remaining_wait():
-                return
-            await _clock.sleep(min(_LIST_INTERVAL, self._remaining_wait()))
+        watch: SlotWatch | None = None
+        try:
+            while not self._grants:
+                spare, _ = await self._spare(services.calls)
+                await self._try_slots(spare, services)
+                if self._grants or not self._remaining_wait():
+                    return
+                watch = watch or SlotWatch(services.calls, self._prefix, self._slots, self._listed)
+                if slot := await watch.next_free(self._remaining_wait()):
+                    await self._try_slots([slot], services)
+        finally:
+            if watch:
+                watch.close()
 
     async def _try_slots(self, slots: list[str], services: Services) -> None:
         """Acquires the first of the slots that is still free, if there is one."""
@@ -201,6 +224,8 @@ class _SlotSearch(Holding):
         request = ListRequest(prefix=self._prefix, page_size=_PAGE_SIZE)
         while True:
             page, _ = await calls.call(lambda: request, self._read_budget(calls))
+            if not request.page_token:
+                self._listed = page.header
             held.update(grant.resource for grant in page.grants)
             if not page.next_page_token:
                 break

@@ -36,6 +36,8 @@ class ForeignResourceError(ForeignTokenError):
 class OldSnapshotError(FencepostError):
     """In MySQL, another transaction was admitted since this one first read. Run it again."""
 
+    is_temporary = True
+
 
 class MissingTableError(FencepostError):
     """The table of marks does not exist. The message says how to create it."""
