@@ -26,6 +26,7 @@ pub mod nodes;
 pub mod ports;
 pub mod preload;
 pub mod process;
+pub mod proxied_calls;
 pub mod proxy;
 pub mod python;
 pub mod releases;

@@ -24,7 +24,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
-use crate::http2::ConnectionResult;
+use crate::{http2::ConnectionResult, proxied_calls::ProxiedCalls, proxy::Direction};
 
 /// The concurrent calls of one connection: the lowest limit that HTTP/2 recommends.
 const CALLS_MAX: u32 = 100;
@@ -93,6 +93,7 @@ impl StreamProxy {
             streamed: Mutex::default(),
             reloads: broadcast::Sender::new(1),
             throttled: Mutex::default(),
+            calls: ProxiedCalls::default(),
         });
         Self {
             address: listener.local_addr().unwrap(),
@@ -125,6 +126,10 @@ impl StreamProxy {
         *self.shared.throttled.lock().unwrap() = (method, refusals);
     }
 
+    pub fn calls(&self) -> &ProxiedCalls {
+        &self.shared.calls
+    }
+
     pub fn traffic(&self) -> Traffic {
         *self.shared.traffic.lock().unwrap()
     }
@@ -144,6 +149,7 @@ struct Shared {
     streamed: Mutex<HashSet<String>>,
     reloads: broadcast::Sender<()>,
     throttled: Mutex<(&'static str, Vec<Option<Status>>)>,
+    calls: ProxiedCalls,
 }
 
 impl Shared {
@@ -223,7 +229,7 @@ impl Shared {
         let method = request.uri().path().strip_prefix("/fencepost.v1.Issuer/");
         if method != Some("Pipeline") {
             self.traffic.lock().unwrap().single_calls += usize::from(method.is_some());
-            return self.forward(node, request, reply, None).await;
+            return self.forward_call(node, request, reply).await;
         }
         let policy = *self.policy.lock().unwrap();
         self.traffic.lock().unwrap().streams += 1;
@@ -238,17 +244,63 @@ impl Shared {
                 reply.head.send_reset(Reason::REFUSED_STREAM);
                 Ok(())
             }
-            _ => self.forward(node, request, reply, Some(policy)).await,
+            _ => self.forward_stream(node, request, reply, policy).await,
         }
     }
 
-    /// `policy` is `None` for a single call.
-    async fn forward(
+    async fn forward_call(
         &self,
         node: SendRequest<Bytes>,
         request: Request<RecvStream>,
         mut reply: Reply,
-        policy: Option<StreamPolicy>,
+    ) -> Result<(), h2::Error> {
+        let (head, mut body) = request.into_parts();
+        let mut message = BytesMut::new();
+        while let Some(data) = read(&mut body).await? {
+            message.extend_from_slice(&data);
+        }
+        let method = head.uri.path().rsplit('/').next().unwrap();
+        let call = self
+            .calls
+            .begin(method, message.get(5..).unwrap_or_default());
+        tokio::select! {
+            biased;
+            status = call.failure() => return reply.end(status),
+            () = call.may_pass(Direction::Requests) => {}
+            () = reply.cancelled() => return Ok(()),
+        }
+        let request = Request::from_parts(head, ());
+        let (head, mut to_node) = node.ready().await?.send_request(request, false)?;
+        // If the node has ended the call, its response says why.
+        let _ = to_node.send_data(message.freeze(), true);
+        let mut responses = Responses { head, body: None };
+        loop {
+            let next = async {
+                let part = responses.next().await;
+                call.may_pass(Direction::Responses).await;
+                part
+            };
+            let part = tokio::select! {
+                biased;
+                status = call.failure() => return reply.end(status),
+                () = reply.cancelled() => return Ok(()),
+                part = next => part?,
+            };
+            match part {
+                ResponsePart::Only(_) | ResponsePart::Trailers(_) => return reply.send(part),
+                ResponsePart::Data(_) => call.record(|call| call.is_answered = true),
+                ResponsePart::Headers(_) => {}
+            }
+            reply.send(part)?;
+        }
+    }
+
+    async fn forward_stream(
+        &self,
+        node: SendRequest<Bytes>,
+        request: Request<RecvStream>,
+        mut reply: Reply,
+        policy: StreamPolicy,
     ) -> Result<(), h2::Error> {
         let mut faults = self.faults.subscribe();
         let (head, mut requests) = request.into_parts();
@@ -261,7 +313,7 @@ impl Shared {
         loop {
             tokio::select! {
                 biased;
-                Ok(fault) = faults.recv(), if policy.is_some() => match fault {
+                Ok(fault) = faults.recv() => match fault {
                     StreamFault::Stall => (reads_requests, reads_responses) = (false, false),
                     StreamFault::HoldResponses => reads_responses = false,
                     StreamFault::Reset => return Ok(()),
@@ -271,12 +323,10 @@ impl Shared {
                 data = read(&mut requests), if reads_requests => {
                     let data = data?.unwrap_or_default();
                     reads_requests = !requests.is_end_stream();
-                    if policy.is_some() {
-                        uncounted.extend_from_slice(&data);
-                        self.count_operations(&mut uncounted);
-                    }
+                    uncounted.extend_from_slice(&data);
+                    self.count_operations(&mut uncounted);
                     unsent.extend_from_slice(&data);
-                    if !reads_requests || policy != Some(StreamPolicy::BufferRequests) {
+                    if !reads_requests || policy != StreamPolicy::BufferRequests {
                         // If the node has ended the call, its response says why.
                         let _ = to_node.send_data(unsent.split().freeze(), !reads_requests);
                     }
@@ -285,8 +335,8 @@ impl Shared {
                     let part = part?;
                     let is_last = matches!(part, ResponsePart::Only(_) | ResponsePart::Trailers(_));
                     let is_buffered = match policy {
-                        Some(StreamPolicy::BufferRequests) => reads_requests,
-                        Some(StreamPolicy::BufferResponses) => matches!(part, ResponsePart::Data(_)),
+                        StreamPolicy::BufferRequests => reads_requests,
+                        StreamPolicy::BufferResponses => matches!(part, ResponsePart::Data(_)),
                         _ => false,
                     };
                     parts.push(part);

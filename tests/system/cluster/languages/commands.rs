@@ -34,6 +34,12 @@ pub(super) fn token(event: &Value) -> u64 {
     token.unwrap_or_else(|| panic!("the token is not a decimal string: {event}"))
 }
 
+fn reason_of_refusal(event: &Value) -> Value {
+    assert_eq!(event["event"], "refused", "{event}");
+    assert_eq!(event["temporary"], false, "{event}");
+    event["reason"].clone()
+}
+
 impl Driver {
     pub(super) fn request(&self, resource: &str, ttl: Duration, wait: Duration) {
         self.request_as(resource, resource, ttl, wait);
@@ -126,6 +132,15 @@ impl Driver {
     pub(super) async fn expect_error(&self, id: &str, kind: &str) -> Value {
         let error = self.expect(id, "error").await;
         assert_eq!(error["kind"], kind, "{error}");
+        if kind != "failed" {
+            assert_eq!(error["temporary"], kind == "lost", "{error}");
+        }
+        error
+    }
+
+    pub(super) async fn expect_failure(&self, id: &str, is_temporary: bool) -> Value {
+        let error = self.expect_error(id, "failed").await;
+        assert_eq!(error["temporary"], is_temporary, "{error}");
         error
     }
 
@@ -183,7 +198,34 @@ impl Driver {
     /// Requires that a resume is refused, and returns the reason.
     pub(super) async fn refusal(&self, ticket: &str) -> Value {
         let id = self.request_resume(ticket, LONG);
-        self.expect(&id, "refused").await["reason"].take()
+        reason_of_refusal(&self.next(&id).await)
+    }
+
+    /// Returns the id of the command.
+    pub(super) fn request_ticket_renewal(&self, ticket: &str) -> String {
+        let id = unique("ticket");
+        self.send_with("renew_ticket", &id, json!({"ticket": ticket}));
+        id
+    }
+
+    /// The error is the reason of the refusal.
+    pub(super) async fn renew_ticket(&self, ticket: &str) -> Result<(), Value> {
+        let event = self.next(&self.request_ticket_renewal(ticket)).await;
+        match event["event"].as_str() {
+            Some("ticket_renewed") => Ok(()),
+            _ => Err(reason_of_refusal(&event)),
+        }
+    }
+
+    pub(super) async fn ticket_of(&self, resource: &str, owner: &str) -> Option<String> {
+        let id = unique("ticket");
+        self.send_with(
+            "ticket_of",
+            &id,
+            json!({"resource": resource, "owner": owner}),
+        );
+        let found = self.expect(&id, "ticket_found").await;
+        found["ticket"].as_str().map(str::to_owned)
     }
 
     /// Returns the id of the command.

@@ -60,6 +60,7 @@ pub(super) async fn two_clusters(language: Language) {
             }
         }
         assert_eq!(event["kind"], "failed", "{event}");
+        assert_eq!(event["temporary"], false, "{event}");
         Ok(())
     })
     .await;

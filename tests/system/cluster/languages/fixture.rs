@@ -14,6 +14,7 @@ use fencepost_testing::{
     nodes::{Cluster, client::NodeClient, default_binary, observe::HOLDER, pages},
     preload,
     proxy::Proxy,
+    stream_proxy::StreamProxy,
     waiting::{TIMEOUT, eventually},
 };
 use tokio::time::sleep;
@@ -84,6 +85,16 @@ impl Fixture {
         let proxy = Proxy::start(cluster.layout.client_address(1));
         let address = proxy.address().to_string();
         cluster.set_flag("advertise", &address);
+        (Self::new(language, &address, cluster).await, proxy)
+    }
+
+    /// One node behind a proxy that sees each request as a separate call.
+    pub(super) async fn with_single_calls(language: Language) -> (Self, StreamProxy) {
+        let mut cluster = Cluster::new(1).await;
+        let proxy = StreamProxy::start(cluster.layout.client_address(1)).await;
+        let address = proxy.address().to_string();
+        cluster.set_flag("advertise", &address);
+        let language = language.with_single_calls(true);
         (Self::new(language, &address, cluster).await, proxy)
     }
 

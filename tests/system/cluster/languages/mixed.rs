@@ -15,7 +15,8 @@ use super::{
     failover::{Fault, inject, repair},
     fixture::Fixture,
     language::{ALL, RUST},
-    several::SORTED,
+    owners::an_owner_recovers_its_lock,
+    several::{SORTED, in_order},
     trials::meets_deadline,
 };
 
@@ -44,6 +45,7 @@ async fn all_languages_share_semaphores_resources_and_tickets() {
     let drivers = join_all(ALL.map(|language| language.start(&endpoints))).await;
     waiters_are_served_in_order(&fixture, &drivers).await;
     opposite_orders_do_not_deadlock(&fixture, &drivers).await;
+    overlapping_sets_do_not_deadlock(&drivers).await;
     tickets_move_between_all_languages(&drivers).await;
     one_of_all_languages_resumes_a_ticket(&drivers).await;
     tickets_move_to_the_command_line_and_back(&fixture, &drivers).await;
@@ -93,6 +95,19 @@ async fn opposite_orders_do_not_deadlock(fixture: &Fixture, drivers: &[Driver]) 
     }
 }
 
+/// Each client begins with another resource, so they race for the shared ones.
+async fn overlapping_sets_do_not_deadlock(drivers: &[Driver]) {
+    let [a, b, c] = &in_order();
+    let holds = drivers.iter().map(async |driver| {
+        for _ in 0..3 {
+            let id = driver.request_all(&[&unique("own"), a, b, c], LONG, LONG);
+            driver.expect(&id, "held_all").await;
+            driver.release_held(&id).await;
+        }
+    });
+    join_all(holds).await;
+}
+
 async fn tickets_move_between_all_languages(drivers: &[Driver]) {
     let senders = drivers.iter().map(async |sender| {
         for receiver in drivers {
@@ -102,6 +117,7 @@ async fn tickets_move_between_all_languages(drivers: &[Driver]) {
             let ticket = receiver.detach(&id, KEEP).await;
             receiver.end_detached(&id).await;
             assert!(sender.release_ticket(&ticket).await);
+            an_owner_recovers_its_lock(sender, receiver, &resource).await;
         }
     });
     join_all(senders).await;

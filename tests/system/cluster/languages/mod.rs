@@ -39,6 +39,7 @@ mod mixed;
 mod names;
 mod network;
 mod outage;
+mod owners;
 mod programs;
 mod rotation;
 mod routing;
@@ -47,6 +48,8 @@ mod scheduled;
 mod security;
 mod settings;
 mod several;
+mod several_calls;
+mod slot_calls;
 mod slot_marks;
 mod slots;
 mod streams;
@@ -79,6 +82,7 @@ macro_rules! long_cases {
             failover::failed_nodes, failover::many_leases_on_five_nodes,
             loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access,
             several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores,
+            several_calls::calls_for_several, slot_calls::calls_for_slots,
             events::events, scheduled::scheduled_jobs, throttling::throttling,
             tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
             members::unused_members, members::member_with_a_wrong_certificate,
@@ -142,6 +146,7 @@ mod python_async {
         basics::basics, loss::lost_locks, network::bad_network, several::several_resources, slots::semaphores,
         cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host, memory::in_memory, memory::outage_in_memory,
         tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
+        several_calls::calls_for_several, slot_calls::calls_for_slots,
         outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access
     }
 }

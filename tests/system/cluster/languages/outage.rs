@@ -6,6 +6,7 @@ use std::{
 };
 
 use fencepost_testing::waiting::{TIMEOUT, wait_until};
+use serde_json::json;
 
 use super::{
     commands::{LONG, NO_WAIT, token},
@@ -29,19 +30,26 @@ async fn calls_fail_and_an_election_continues(
         driver, cluster, ..
     }: &mut Fixture,
 ) {
+    let ticket = driver.new_ticket("detached").await;
     driver.hold("long", LONG).await;
     driver.hold("short", Duration::from_secs(2)).await;
     cluster.kill_all();
     let started = Instant::now();
     driver.elect_as("candidate", "leaderless");
     driver.request("unreachable", LONG, NO_WAIT);
+    let renewal = driver.request_ticket_renewal(&ticket);
+    let fields = json!({"resource": "detached", "owner": "job"});
+    driver.send_with("ticket_of", "search", fields);
     driver.wait_for_loss("short").await;
-    driver.expect_error("unreachable", "failed").await;
+    for id in ["unreachable", "search", &renewal] {
+        driver.expect_failure(id, true).await;
+    }
     a_candidate_reports_each_timeout(driver, started).await;
     cluster.start_all();
     driver.expect("candidate", "held").await;
     driver.release_lost("short").await;
     driver.release_held("long").await;
+    driver.renew_ticket(&ticket).await.unwrap();
 }
 
 async fn a_candidate_reports_each_timeout(driver: &Driver, started: Instant) {

@@ -10,9 +10,10 @@ use fencepost_testing::{
 use tonic::Code;
 
 use super::{
-    commands::{KEEP, LONG, NO_WAIT},
+    commands::{KEEP, LONG, NO_WAIT, queue_lock},
     driver::Driver,
     language::{Language, reserve_core, start_warm},
+    owners::an_owner_recovers_its_lock,
     settings::use_unusual_settings,
 };
 
@@ -69,26 +70,45 @@ async fn acts_as(driver: &Driver, caller: &str) {
     driver.expect("second", "held").await;
     driver.release_held("second").await;
 
+    an_owner_recovers_its_lock(driver, driver, &resource).await;
+    a_slot_is_handed_over(driver, &resource).await;
+
     // No retry can help, so even an election ends.
     driver.request("forbidden", LONG, NO_WAIT);
     driver.elect_as("candidate", "forbidden");
     for id in ["forbidden", "candidate"] {
-        let error = driver.expect_error(id, "failed").await;
+        let error = driver.expect_failure(id, false).await;
         assert_eq!(error["code"], Code::PermissionDenied as i32, "{error}");
         assert_eq!(error["effect"], false, "{error}");
     }
+}
+
+/// The caller has no other permission than `hold`.
+async fn a_slot_is_handed_over(driver: &Driver, name: &str) {
+    let holder = driver.request_slot(name, 1, LONG, NO_WAIT);
+    driver.expect(&holder, "held").await;
+    let waiter = driver.request_slot(name, 1, LONG, LONG);
+    eventually("the waiter is the first", TIMEOUT, async || {
+        let queue = driver.inspect(&queue_lock(name)).await;
+        queue["holder"].is_string().then_some(())
+    })
+    .await;
+    driver.release_held(&holder).await;
+    driver.expect(&waiter, "held").await;
 }
 
 /// Both callers may hold the resource.
 async fn only_its_caller_uses_a_ticket(owner: &Driver, other: &Driver) {
     let ticket = owner.new_ticket("warm-up/ticket").await;
     let id = other.request_resume(&ticket, LONG);
-    let error = other.expect_error(&id, "failed").await;
+    let error = other.expect_failure(&id, false).await;
     assert_eq!(error["code"], Code::PermissionDenied as i32, "{error}");
     assert_eq!(error["effect"], false, "{error}");
     assert!(error.to_string().contains("the same caller"), "{error}");
     let event = other.next(&other.request_ticket_release(&ticket)).await;
     assert_ne!(event["ok"], true, "{event}");
+    assert_eq!(other.renew_ticket(&ticket).await.unwrap_err(), "unknown");
+    owner.renew_ticket(&ticket).await.unwrap();
 
     let (id, _) = owner.resume(&ticket).await;
     let ticket = owner.detach(&id, KEEP).await;

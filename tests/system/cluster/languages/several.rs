@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use serde_json::json;
 use tokio::time::sleep;
 
 use super::{
@@ -27,14 +28,27 @@ pub(super) async fn several_resources(language: Language) {
 pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>) {
     resources_are_held_once_and_in_order(fixture).await;
     a_failed_hold_leaves_nothing(fixture).await;
+    a_waiting_hold_keeps_only_earlier_resources(fixture).await;
+    a_hold_passes_no_waiter(fixture).await;
     all_resources_share_one_wait(fixture).await;
     a_loss_ends_the_wait_for_a_later_resource(fixture).await;
 }
 
-/// Three new resources, in order.
-fn three() -> [String; 3] {
+/// Up to ten new resources, in order.
+pub(super) fn in_order<const N: usize>() -> [String; N] {
     let prefix = unique("several");
-    ["a", "b", "c"].map(|name| format!("{prefix}/{name}"))
+    std::array::from_fn(|number| format!("{prefix}/{number}"))
+}
+
+/// Requires that the hold gets the live grants of these resources, in this order.
+pub(super) async fn expect_all(fixture: &Fixture<impl Backend>, id: &str, resources: &[String]) {
+    let held = fixture.driver.expect(id, "held_all").await;
+    let leases = held["leases"].as_array().unwrap();
+    assert_eq!(leases.len(), resources.len(), "{held}");
+    for (lease, resource) in leases.iter().zip(resources) {
+        assert_eq!(lease["resource"], *resource);
+        assert_eq!(fixture.token_of(resource).await, Some(token(lease)));
+    }
 }
 
 async fn bad_arguments_name_their_field(fixture @ Fixture { driver, .. }: &Fixture) {
@@ -71,7 +85,7 @@ async fn resources_are_held_once_and_in_order(
 
 async fn a_failed_hold_leaves_nothing<B: Backend>(fixture @ Fixture { driver, .. }: &Fixture<B>) {
     for wait in [NO_WAIT, Duration::from_millis(300), LONG] {
-        let resources @ [a, b, c] = &three();
+        let resources @ [a, b, c] = &in_order();
         fixture.occupy(b).await;
         let id = driver.request_all(resources, LONG, wait);
         if wait == LONG {
@@ -84,6 +98,7 @@ async fn a_failed_hold_leaves_nothing<B: Backend>(fixture @ Fixture { driver, ..
             driver.expect(&id, "not_acquired").await;
         }
         assert_eq!(fixture.inspect(a).await.grant, None);
+        assert_eq!(fixture.inspect(c).await.grant, None);
         fixture.wait_for_waiters(b, 0).await;
         // Observers see the grants of a hold that fails later.
         let Some(events) = B::audit(fixture, a) else {
@@ -92,14 +107,52 @@ async fn a_failed_hold_leaves_nothing<B: Backend>(fixture @ Fixture { driver, ..
         let events = events.into_iter().map(|event| event.event);
         let events: Vec<_> = events.filter(|event| event != "renewed").collect();
         assert_eq!(events, ["granted", "released"]);
-        assert!(B::audit(fixture, c).unwrap().is_empty());
+        assert!(wait != NO_WAIT || B::audit(fixture, c).unwrap().is_empty());
     }
+}
+
+/// The minimum hold does not apply to a resource that the hold gives back, but to its next grant.
+async fn a_waiting_hold_keeps_only_earlier_resources(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
+    let resources @ [_, b, c, d] = &in_order();
+    fixture.occupy(c).await;
+    let (id, long) = (unique("all"), LONG.as_millis());
+    let fields =
+        json!({"resources": resources, "ttl_ms": long, "wait_ms": long, "at_least_ms": long});
+    driver.send_with("hold_all", &id, fields);
+    fixture.wait_for_waiters(c, 1).await;
+    let kept = fixture.wait_for_token(b).await;
+    assert_eq!(fixture.token_of(d).await, None);
+    fixture.vacate(c).await;
+    expect_all(fixture, &id, resources).await;
+    driver.release_held(&id).await;
+    assert_eq!(fixture.token_of(b).await, Some(kept));
+    assert!(fixture.token_of(d).await.is_some());
+}
+
+async fn a_hold_passes_no_waiter(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
+    meets_deadline("a waiter ahead of several resources", async || {
+        let resources @ [_, b, _] = &in_order();
+        fixture.occupy(b).await;
+        driver.request(b, LONG, LONG);
+        fixture.wait_for_waiters(b, 1).await;
+        let id = driver.request_all(resources, LONG, LONG);
+        fixture.wait_for_waiters(b, 2).await;
+        fixture.vacate(b).await;
+        fixture.kept_position(b)?;
+        driver.expect(b, "held").await;
+        driver.release_held(b).await;
+        expect_all(fixture, &id, resources).await;
+        Ok(())
+    })
+    .await;
 }
 
 async fn all_resources_share_one_wait(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
     let wait = Duration::from_secs(2);
     meets_deadline("one wait for all resources", async || {
-        let resources @ [a, b, _] = &three();
+        let resources @ [a, b, _] = &in_order();
         fixture.occupy(a).await;
         fixture.occupy(b).await;
         let (id, started) = (driver.request_all(resources, LONG, wait), Instant::now());
@@ -117,7 +170,7 @@ async fn all_resources_share_one_wait(fixture @ Fixture { driver, .. }: &Fixture
 async fn a_loss_ends_the_wait_for_a_later_resource(
     fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
 ) {
-    let resources @ [a, b, c] = &three();
+    let resources @ [a, b, c] = &in_order();
     fixture.occupy(c).await;
     let id = driver.request_all(resources, TTL, LONG);
     fixture.wait_for_waiters(c, 1).await;
@@ -128,7 +181,7 @@ async fn a_loss_ends_the_wait_for_a_later_resource(
 }
 
 async fn a_loss_keeps_the_others_until_the_release(fixture @ Fixture { driver, .. }: &Fixture) {
-    let resources @ [a, b, c] = &three();
+    let resources @ [a, b, c] = &in_order();
     let id = driver.request_all(resources, TTL * 2, LONG);
     driver.expect(&id, "held_all").await;
     fixture.revoke(b).await;

@@ -216,7 +216,7 @@ async fn cancelled_waiters_leave_nothing(fixture @ Fixture { driver, .. }: &Fixt
         }
         fixture.wait_until_free(&queue).await;
         fixture.vacate(&slot).await;
-        // Three times the interval at which a waiter lists the slots.
+        // Three times the interval at which a waiter without a watch lists the slots.
         sleep(Duration::from_millis(300)).await;
         assert_eq!(fixture.inspect(&slot).await.grant, None);
         match fixture.events(&queue).pop().unwrap().event.as_str() {

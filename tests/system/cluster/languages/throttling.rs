@@ -1,24 +1,22 @@
-//! `RESOURCE_EXHAUSTED` from a proxy, from HTTP/2, and for a probe.
+//! `RESOURCE_EXHAUSTED` from a proxy, from HTTP/2, and for a probe. Which refusals are temporary.
 
 use fencepost_proto::failure::{Failure, Reason};
-use fencepost_testing::{nodes::Cluster, stream_proxy::StreamProxy, waiting::wait_until};
+use fencepost_testing::{proxied_calls::CallFault, stream_proxy::StreamProxy, waiting::wait_until};
 use tonic::Status;
 
 use super::{
-    commands::{LONG, NO_WAIT},
+    commands::{LONG, NO_WAIT, unique},
     fixture::Fixture,
     language::Language,
     trials::meets_deadline,
 };
 
 pub(super) async fn throttling(language: Language) {
-    let mut cluster = Cluster::new(1).await;
-    let proxy = StreamProxy::start(cluster.layout.client_address(1)).await;
-    let address = proxy.address().to_string();
-    cluster.set_flag("advertise", &address);
-    let fixture = Fixture::new(language.with_single_calls(true), &address, cluster).await;
+    let (fixture, proxy) = Fixture::with_single_calls(language).await;
     only_the_refusal_of_a_node_is_final(&fixture, &proxy).await;
     a_refused_probe_cancels_no_waiter(&fixture, &proxy).await;
+    errors_say_whether_they_are_temporary(&fixture, &proxy).await;
+    a_failed_renewal_keeps_the_ticket(&fixture, &proxy).await;
 }
 
 fn of_a_proxy() -> Vec<Option<Status>> {
@@ -43,7 +41,7 @@ async fn only_the_refusal_of_a_node_is_final(
 
     proxy.throttle("Acquire", of_a_node(Reason::Limit));
     driver.request("limited", LONG, NO_WAIT);
-    driver.expect_error("limited", "failed").await;
+    driver.expect_failure("limited", true).await;
 }
 
 async fn a_refused_probe_cancels_no_waiter(fixture: &Fixture, proxy: &StreamProxy) {
@@ -70,4 +68,43 @@ async fn a_refused_probe_cancels_no_waiter(fixture: &Fixture, proxy: &StreamProx
         }
     })
     .await;
+}
+
+async fn errors_say_whether_they_are_temporary(
+    Fixture { driver, .. }: &Fixture,
+    proxy: &StreamProxy,
+) {
+    for (reason, is_temporary) in [
+        (Reason::Overloaded, true),
+        (Reason::DiskFull, true),
+        (Reason::Unauthenticated, false),
+    ] {
+        let (resource, status) = (
+            unique("refused"),
+            Failure::new(reason, "on purpose").into_status(),
+        );
+        proxy
+            .calls()
+            .inject("Acquire", &resource, CallFault::End(status));
+        driver.request(&resource, LONG, NO_WAIT);
+        driver.expect_failure(&resource, is_temporary).await;
+    }
+    let ticket = driver.new_ticket("old node").await;
+    let unimplemented = CallFault::End(Status::unimplemented(""));
+    proxy.calls().inject("Resume", "old node", unimplemented);
+    let id = driver.request_resume(&ticket, LONG);
+    driver.expect_failure(&id, false).await;
+}
+
+async fn a_failed_renewal_keeps_the_ticket(Fixture { driver, .. }: &Fixture, proxy: &StreamProxy) {
+    let ticket = driver.new_ticket("kept").await;
+    proxy.throttle("Renew", of_a_node(Reason::PermissionDenied));
+    let id = driver.request_ticket_renewal(&ticket);
+    driver.expect_failure(&id, false).await;
+    proxy.throttle("Renew", of_a_node(Reason::UnknownOutcome));
+    driver.renew_ticket(&ticket).await.unwrap();
+    // This waits for any cleanup.
+    driver.send("close", "close");
+    driver.expect("close", "closed").await;
+    assert_eq!(proxy.calls().count("Release", "kept"), 0);
 }

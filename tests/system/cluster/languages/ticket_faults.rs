@@ -97,7 +97,7 @@ async fn a_failed_detach_releases(fixture @ Fixture { driver, .. }: &Fixture, pr
     driver.expect(id, "held").await;
     hold_responses(fixture, proxy).await;
     driver.send_with("detach", id, json!({"keep_ms": KEEP.as_millis()}));
-    driver.expect_error(id, "failed").await;
+    driver.expect_failure(id, true).await;
     assert!(!driver.check(id).await, "the sender passes its check");
     proxy.heal();
     fixture.wait_until_free(id).await;
@@ -108,7 +108,7 @@ async fn an_outage_is_no_refusal(Fixture { driver, .. }: &Fixture, proxy: &Proxy
     proxy.cut();
     let fields = json!({"ticket": ticket, "ttl_ms": LONG.as_millis(), "timeout_ms": TIMEOUT_MS});
     driver.send_with("resume", "unreachable", fields);
-    driver.expect_error("unreachable", "failed").await;
+    driver.expect_failure("unreachable", true).await;
     proxy.heal();
     driver.resume(&ticket).await;
 }

@@ -1,20 +1,24 @@
-//! A lock moves from one hold to another: detach, resume, and the release of a ticket.
+//! A lock moves from one hold to another: detach, resume, and the renewal and release of a ticket.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fencepost_testing::json_api::JsonConnection;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::{
     commands::{KEEP, LONG, NO_WAIT, token, unique},
     fixture::{Backend, Fixture},
     language::Language,
+    owners,
     trials::meets_deadline,
 };
 
 pub(super) async fn tickets(language: Language) {
     let fixture = &Fixture::with_large_tokens(language.with_argument("--events")).await;
     without_a_network(fixture).await;
+    owners::an_exact_name_has_no_owner(fixture).await;
+    a_renewal_keeps_the_token_and_the_ttl(fixture).await;
     renewals_move_to_the_receiver(fixture).await;
     a_lease_of_the_json_api_is_a_ticket(fixture).await;
     a_listener_hears_a_release_and_a_refusal(fixture).await;
@@ -30,6 +34,10 @@ pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>) {
     a_ticket_survives_reformatting(fixture).await;
     a_slot_moves(fixture).await;
     a_refused_detach_changes_nothing(fixture).await;
+    tokio::join!(
+        a_renewed_ticket_lasts_another_keep(fixture),
+        owners::without_a_network(fixture)
+    );
 }
 
 async fn a_lock_moves_twice<B: Backend>(fixture @ Fixture { driver, .. }: &Fixture<B>) {
@@ -85,6 +93,7 @@ async fn a_refusal_names_how_the_ticket_has_ended(
 ) {
     let is_refused_as = async |reason, resource: &str, ticket: &str| {
         assert_eq!(driver.refusal(ticket).await, reason);
+        assert_eq!(driver.renew_ticket(ticket).await.unwrap_err(), reason);
         assert_eq!(driver.release_ticket(ticket).await, reason == "released");
         assert_eq!(fixture.token_of(resource).await, None);
     };
@@ -114,6 +123,7 @@ async fn a_refusal_names_how_the_ticket_has_ended(
 async fn a_used_ticket_releases_nothing(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
     let ticket = driver.new_ticket("used").await;
     let (id, held) = driver.resume(&ticket).await;
+    assert_eq!(driver.renew_ticket(&ticket).await.unwrap_err(), "used");
     assert!(!driver.release_ticket(&ticket).await);
     assert_eq!(fixture.token_of("used").await, Some(token(&held)));
     driver.release_held(&id).await;
@@ -173,6 +183,8 @@ async fn damaged_tickets_have_no_effect(fixture @ Fixture { driver, .. }: &Fixtu
     for text in &damaged {
         let id = driver.request_resume(text, LONG);
         driver.expect_invalid(&id, "ticket").await;
+        let id = driver.request_ticket_renewal(text);
+        driver.expect_invalid(&id, "ticket").await;
         let id = driver.request_ticket_release(text);
         driver.expect_invalid(&id, "ticket").await;
     }
@@ -189,6 +201,7 @@ async fn a_ticket_survives_reformatting(Fixture { driver, .. }: &Fixture<impl Ba
         let ticket = driver.new_ticket(&unique("reformatted")).await;
         let (id, _) = driver.resume(&format(&ticket)).await;
         let ticket = driver.detach(&id, KEEP).await;
+        driver.renew_ticket(&format(&ticket)).await.unwrap();
         assert!(driver.release_ticket(&format(&ticket)).await);
         driver.end_detached(&id).await;
     }
@@ -234,6 +247,36 @@ async fn a_refused_detach_changes_nothing(
     driver.try_detach("twice", KEEP).await.unwrap_err();
     driver.end_detached("twice").await;
     assert_eq!(fixture.token_of("twice").await, Some(sent));
+}
+
+async fn a_renewed_ticket_lasts_another_keep(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
+    meets_deadline("a renewal within `keep`", async || {
+        let (resource, keep) = (unique("extended"), Duration::from_secs(1));
+        driver.hold(&resource, LONG).await;
+        let ticket = driver.try_detach(&resource, keep).await?;
+        sleep(keep / 3).await;
+        let renewed = Instant::now();
+        let renewal = driver.renew_ticket(&ticket).await;
+        renewal.map_err(|reason| reason.to_string())?;
+        fixture.wait_until_free(&resource).await;
+        assert!(renewed.elapsed() >= keep, "the ticket has expired early");
+        Ok(())
+    })
+    .await;
+}
+
+async fn a_renewal_keeps_the_token_and_the_ttl(fixture @ Fixture { driver, .. }: &Fixture) {
+    let ticket = driver.new_ticket("renewed").await;
+    let before = fixture.wait_for_grant("renewed").await;
+    for _ in 0..2 {
+        driver.renew_ticket(&ticket).await.unwrap();
+    }
+    let after = fixture.wait_for_grant("renewed").await;
+    assert_eq!((after.token, after.ttl_ms), (before.token, before.ttl_ms));
+    assert!(after.renewals >= before.renewals + 2);
+    driver.resume(&ticket).await;
 }
 
 /// The first renewal of the receiver comes after the times at which the sender would have renewed and released.

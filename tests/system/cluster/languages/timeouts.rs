@@ -68,7 +68,7 @@ async fn new_holds_fail(driver: &Driver, ticket: &str) {
     driver.send_with("resume", &id, fields);
     ids.push(id);
     for id in &ids {
-        driver.expect_error(id, "failed").await;
+        driver.expect_failure(id, true).await;
     }
 }
 
