@@ -37,6 +37,7 @@ type Client struct {
 	credentials  *ownedCredentials
 	events       *eventQueue // nil without a listener
 	log          *logger
+	slotCallers  *slotCallers
 	slotWatches  atomic.Int64 // how many are open
 	inBubble     bool         // the client belongs to a bubble of testing/synctest
 
@@ -84,6 +85,7 @@ func newClient(config Config, env environment) (*Client, error) {
 		callLimit:    newCallLimit(),
 		credentials:  credentials.own(),
 		log:          &logger{},
+		slotCallers:  newSlotCallers(),
 		inBubble:     isInBubble(),
 	}
 	if config.Listener != nil {

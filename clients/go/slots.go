@@ -26,6 +26,8 @@ const (
 	maxListPage      = 1000 // the limit of the protocol
 	// arrivalTries is how many races a caller may lose before it queues, where it cannot starve.
 	arrivalTries = 4
+	// maxRacersPerSlot is how many callers of one client may want each slot before a second try is futile.
+	maxRacersPerSlot = 16
 	// maxPausePerCaller limits the pause of a waiter, for each caller ahead of it.
 	maxPausePerCaller = time.Second
 	// queueGrace is how long the end of a hold waits for the cleanup of the queue.
@@ -102,6 +104,8 @@ func (s *slotSearch) find(ctx context.Context) error {
 		}
 		return s.try(ctx, spare)
 	}
+	s.client.slotCallers.add(s)
+	defer s.client.slotCallers.remove(s)
 	if err := s.tryOnArrival(ctx); !errors.Is(err, ErrNotAcquired) {
 		return err
 	}
@@ -141,7 +145,11 @@ func (s *slotSearch) waitAsFirst(ctx context.Context) error {
 
 // tryOnArrival tries the lowest spare slot, and random ones after it has lost a race.
 func (s *slotSearch) tryOnArrival(ctx context.Context) error {
+	own := s.client.slotCallers
 	for lost := range arrivalTries {
+		if own.aheadOf(s) >= s.slots || lost > 0 && own.count(s.name) > maxRacersPerSlot*s.slots {
+			break
+		}
 		spare, othersWait, err := s.spare(ctx, 0)
 		if othersWait && len(spare) > 0 {
 			var ahead int
@@ -167,7 +175,7 @@ func (s *slotSearch) tryOnArrival(ctx context.Context) error {
 // lock has ended.
 func (s *slotSearch) pollBehindOthers(ctx context.Context) error {
 	joined, mostAhead := time.Now(), 1
-	for pause := listInterval; !await(ctx, s.turn.done, pause) && ctx.Err() == nil; {
+	for pause := s.shortestPause(s.client.slotCallers.aheadOf(s)); !await(ctx, s.turn.done, pause) && ctx.Err() == nil; {
 		ahead, err := s.countAhead(ctx)
 		if err != nil {
 			return err
@@ -178,10 +186,14 @@ func (s *slotSearch) pollBehindOthers(ctx context.Context) error {
 		}
 		mostAhead = max(mostAhead, ahead)
 		pause = time.Since(joined) / time.Duration(2*mostAhead) * time.Duration(ahead)
-		pause = max(listInterval, min(pause, time.Duration(ahead)*maxPausePerCaller))
+		pause = max(s.shortestPause(ahead), min(pause, time.Duration(ahead)*maxPausePerCaller))
 	}
 	<-s.turn.done // The end of ctx also ends the loop.
 	return ErrNotAcquired
+}
+
+func (s *slotSearch) shortestPause(ahead int) time.Duration {
+	return listInterval * time.Duration(max(ahead/s.slots, 1))
 }
 
 func (s *slotSearch) look(ctx context.Context, ahead int) error {
@@ -233,8 +245,12 @@ func (s *slotSearch) slotsExcept(held map[string]bool) (slots []string) {
 	return slots
 }
 
-// countAhead counts the holder of the queue lock, and the waiters before this caller.
+// countAhead counts the holder of the queue lock, and the waiters before this caller. If those of this
+// client already leave no spare slot, it counts only them, without a call.
 func (s *slotSearch) countAhead(ctx context.Context) (int, error) {
+	if own := s.client.slotCallers.aheadOf(s); own >= s.slots {
+		return own, nil
+	}
 	result, err := s.read(ctx, "Inspect", func(ctx context.Context, conn *connection) (response, error) {
 		return conn.Inspect(ctx, &pb.InspectRequest{Resource: s.queue(), Holder: s.holder})
 	})
@@ -281,6 +297,7 @@ func (s *slotSearch) joinQueue(ctx context.Context) {
 		done:   make(chan struct{}),
 	}
 	s.turn = turn
+	s.client.slotCallers.enqueue(s)
 	go func() {
 		defer close(turn.done)
 		turn.err = turn.hold.obtain(ctx, turn.lease, max(time.Until(s.waitEnd), 0))

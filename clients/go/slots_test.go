@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -235,7 +236,42 @@ func TestWaiterFarBackInspectsRarelyAndNeverLists(t *testing.T) {
 		equal(f, len(f.calls("List")), 1)
 		inspects := f.calls("Inspect")
 		equal(f, len(inspects) < 30, true)
+		equal(f, inspects[1].at-inspects[0].at, 3*time.Second)
 		equal(f, inspects[len(inspects)-1].at-inspects[len(inspects)-2].at, time.Minute)
+	})
+}
+
+func TestWaiterAsksNothingWhileItsOwnClientLeavesNoSpareSlot(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		behind(e, 60)
+		fullUntil(time.Hour)(e)
+	}, func(f *fake) {
+		for _, patience := range []time.Duration{time.Second, 3 * time.Second} {
+			ctx, cancel := context.WithTimeout(f.Context(), patience)
+			defer cancel()
+			go f.HoldSlot(ctx, "s", 1, f.mustNotRun, WithWait(time.Hour))
+			time.Sleep(400 * ms)
+		}
+		f.wantCalls("List1 Acquire1 Inspect1 Acquire1")
+		time.Sleep(3 * time.Second)
+		equal(f, len(f.calls("Inspect")), 2) // The second waiter asks once the first has left.
+		f.Close()
+		equal(f, len(f.slotCallers.searching)+len(f.slotCallers.queued), 0)
+	})
+}
+
+func TestCrowdQueuesAfterOneLostRace(t *testing.T) {
+	const crowd = 2*maxRacersPerSlot + 1
+	simulate(t, on("Acquire", func(e *exchange) {
+		e.delay(10 * ms)
+		e.refuse()
+	}), func(f *fake) {
+		var group sync.WaitGroup
+		for range crowd {
+			group.Go(func() { f.wantError(f.runSlot(f.mustNotRun, time.Second), ErrNotAcquired) })
+		}
+		group.Wait()
+		equal(f, len(f.calls("List")), crowd)
 	})
 }
 
