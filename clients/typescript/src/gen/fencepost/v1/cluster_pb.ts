@@ -14,23 +14,21 @@ import type { Message } from "@bufbuild/protobuf";
 /**
  * Describes the file fencepost/v1/cluster.proto.
  */
-export const file_fencepost_v1_cluster: GenFile =
-  /*@__PURE__*/
-  fileDesc(
-    "ChpmZW5jZXBvc3QvdjEvY2x1c3Rlci5wcm90bxIMZmVuY2Vwb3N0LnYxIg8KDVN0YXR1c1JlcXVlc3QimgcKDlN0YXR1c1Jlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIgCgRyb2xlGAIgASgOMhIuZmVuY2Vwb3N0LnYxLlJvbGUSDAoEdGVybRgDIAEoBBIWCg5sYXN0X2xvZ19pbmRleBgEIAEoBBIXCg9jb21taXR0ZWRfaW5kZXgYBSABKAQSFQoNYXBwbGllZF9pbmRleBgGIAEoBBIWCg5zbmFwc2hvdF9pbmRleBgHIAEoBBIUCgxwdXJnZWRfaW5kZXgYCCABKAQSEwoLbGl2ZV9sZWFzZXMYCSABKAQSDQoFZmxvb3IYCiABKAQSEgoKbGFzdF90b2tlbhgLIAEoBBISCgpzdGF0ZV9oYXNoGAwgASgJEiUKB21lbWJlcnMYDSADKAsyFC5mZW5jZXBvc3QudjEuTWVtYmVyEg8KB3ZlcnNpb24YDiABKAkSEQoJdXB0aW1lX21zGA8gASgEEhAKCGluX3RvdWNoGBAgASgIEg8KB3dhaXRlcnMYESABKAQSEwoLd2FpdGVyc19tYXgYEiABKAQSFQoNd2FpdGluZ19jYWxscxgTIAEoBBIXCg9saXZlX2xlYXNlc19tYXgYFCABKAQSEAoId2F0Y2hlcnMYFSABKAQSFAoMd2F0Y2hlcnNfbWF4GBYgASgEEhwKFGhpc3Rvcnlfb2xkZXN0X2luZGV4GBcgASgEEhUKDWhpc3RvcnlfYnl0ZXMYGCABKAQSEwoLY29ubmVjdGlvbnMYGSABKAQSFwoPY29ubmVjdGlvbnNfbWF4GBogASgEEg0KBWNhbGxzGBsgASgEEhEKCWNhbGxzX21heBgcIAEoBBIUCgxsZWFzZXNfYnl0ZXMYHSABKAQSGAoQbGVhc2VzX2J5dGVzX21heBgeIAEoBBIbCg50bHNfZXhwaXJlc19hdBgfIAEoBEgAiAEBEh0KEGFjY2Vzc19maWxlX2hhc2gYICABKARIAYgBARIbCg5hdm9pZHNfbGVhZGluZxghIAEoCEgCiAEBEiYKGWlzX3Byb21vdGVkX2F1dG9tYXRpY2FsbHkYIiABKAhIA4gBAUIRCg9fdGxzX2V4cGlyZXNfYXRCEwoRX2FjY2Vzc19maWxlX2hhc2hCEQoPX2F2b2lkc19sZWFkaW5nQhwKGl9pc19wcm9tb3RlZF9hdXRvbWF0aWNhbGx5IssBCgZNZW1iZXISDwoHbm9kZV9pZBgBIAEoBBITCgtpbnN0YW5jZV9pZBgCIAEoCRIUCgxwZWVyX2FkZHJlc3MYAyABKAkSFgoOY2xpZW50X2FkZHJlc3MYBCABKAkSDQoFdm90ZXIYBSABKAgSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhwKD2xhc3RfY29udGFjdF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QhIKEF9sYXN0X2NvbnRhY3RfbXMiDwoNV2hvQW1JUmVxdWVzdCKKAQoOV2hvQW1JUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEg4KBmNhbGxlchgCIAEoCRIMCgRyZWFkGAMgAygJEgwKBGhvbGQYBCADKAkSDQoFYWRtaXQYBSADKAkSDwoHb3BlcmF0ZRgGIAEoCCJACg1SZXZva2VSZXF1ZXN0EhAKCHJlc291cmNlGAEgASgJEg0KBXRva2VuGAIgASgEEg4KBnJlYXNvbhgDIAEoCSLDAQoOUmV2b2tlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEigKB3Jldm9rZWQYAiABKAsyFS5mZW5jZXBvc3QudjEuUmV2b2tlZEgAEiQKBWVuZGVkGAMgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASKAoHdW5rbm93bhgEIAEoCzIVLmZlbmNlcG9zdC52MS5Vbmtub3duSABCCQoHb3V0Y29tZSIJCgdSZXZva2VkIjgKEVJhaXNlRmxvb3JSZXF1ZXN0Eg0KBWFib3ZlGAEgASgEEhQKDGJleW9uZF9jbG9jaxgCIAEoCCJRChJSYWlzZUZsb29yUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEg0KBWZsb29yGAIgASgEIjcKDkFkZE5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQSFAoMcGVlcl9hZGRyZXNzGAIgASgJImUKD0FkZE5vZGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISJAoGbWVtYmVyGAIgASgLMhQuZmVuY2Vwb3N0LnYxLk1lbWJlciIhCg5Qcm9tb3RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEIj8KD1Byb21vdGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXIiJAoRUmVtb3ZlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCJCChJSZW1vdmVOb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyIigKFVRyYW5zZmVyTGVhZGVyUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEImwKFlRyYW5zZmVyTGVhZGVyUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiQKBmxlYWRlchgCIAEoCzIULmZlbmNlcG9zdC52MS5MZWFkZXIiVAoRVXBkYXRlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBIUCgxwZWVyX2FkZHJlc3MYAiABKAkSGAoQb2xkX3Byb2Nlc3NfZ29uZRgDIAEoCCJCChJVcGRhdGVOb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyIiUKElJlcGxhY2VOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEInwKE1JlcGxhY2VOb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEhUKC25ld19ub2RlX2lkGAIgASgESAASFQoLd2FpdGluZ19mb3IYAyABKAlIAEIJCgdvdXRjb21lKngKBFJvbGUSFAoQUk9MRV9VTlNQRUNJRklFRBAAEg8KC1JPTEVfTEVBREVSEAESEQoNUk9MRV9GT0xMT1dFUhACEhIKDlJPTEVfQ0FORElEQVRFEAMSEAoMUk9MRV9MRUFSTkVSEAQSEAoMUk9MRV9GT1JNSU5HEAUy5wQKB0NsdXN0ZXISQwoGU3RhdHVzEhsuZmVuY2Vwb3N0LnYxLlN0YXR1c1JlcXVlc3QaHC5mZW5jZXBvc3QudjEuU3RhdHVzUmVzcG9uc2USQwoGV2hvQW1JEhsuZmVuY2Vwb3N0LnYxLldob0FtSVJlcXVlc3QaHC5mZW5jZXBvc3QudjEuV2hvQW1JUmVzcG9uc2USQwoGUmV2b2tlEhsuZmVuY2Vwb3N0LnYxLlJldm9rZVJlcXVlc3QaHC5mZW5jZXBvc3QudjEuUmV2b2tlUmVzcG9uc2USTwoKUmFpc2VGbG9vchIfLmZlbmNlcG9zdC52MS5SYWlzZUZsb29yUmVxdWVzdBogLmZlbmNlcG9zdC52MS5SYWlzZUZsb29yUmVzcG9uc2USRgoHQWRkTm9kZRIcLmZlbmNlcG9zdC52MS5BZGROb2RlUmVxdWVzdBodLmZlbmNlcG9zdC52MS5BZGROb2RlUmVzcG9uc2USRgoHUHJvbW90ZRIcLmZlbmNlcG9zdC52MS5Qcm9tb3RlUmVxdWVzdBodLmZlbmNlcG9zdC52MS5Qcm9tb3RlUmVzcG9uc2USTwoKUmVtb3ZlTm9kZRIfLmZlbmNlcG9zdC52MS5SZW1vdmVOb2RlUmVxdWVzdBogLmZlbmNlcG9zdC52MS5SZW1vdmVOb2RlUmVzcG9uc2USWwoOVHJhbnNmZXJMZWFkZXISIy5mZW5jZXBvc3QudjEuVHJhbnNmZXJMZWFkZXJSZXF1ZXN0GiQuZmVuY2Vwb3N0LnYxLlRyYW5zZmVyTGVhZGVyUmVzcG9uc2UysQEKCk1lbWJlcnNoaXASTwoKVXBkYXRlTm9kZRIfLmZlbmNlcG9zdC52MS5VcGRhdGVOb2RlUmVxdWVzdBogLmZlbmNlcG9zdC52MS5VcGRhdGVOb2RlUmVzcG9uc2USUgoLUmVwbGFjZU5vZGUSIC5mZW5jZXBvc3QudjEuUmVwbGFjZU5vZGVSZXF1ZXN0GiEuZmVuY2Vwb3N0LnYxLlJlcGxhY2VOb2RlUmVzcG9uc2VCGloYZmVuY2Vwb3N0L3YxO2ZlbmNlcG9zdHYxYgZwcm90bzM",
-    [file_fencepost_v1_issuer],
-  );
+export const file_fencepost_v1_cluster: GenFile = /*@__PURE__*/
+  fileDesc("ChpmZW5jZXBvc3QvdjEvY2x1c3Rlci5wcm90bxIMZmVuY2Vwb3N0LnYxIg8KDVN0YXR1c1JlcXVlc3QimgcKDlN0YXR1c1Jlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIgCgRyb2xlGAIgASgOMhIuZmVuY2Vwb3N0LnYxLlJvbGUSDAoEdGVybRgDIAEoBBIWCg5sYXN0X2xvZ19pbmRleBgEIAEoBBIXCg9jb21taXR0ZWRfaW5kZXgYBSABKAQSFQoNYXBwbGllZF9pbmRleBgGIAEoBBIWCg5zbmFwc2hvdF9pbmRleBgHIAEoBBIUCgxwdXJnZWRfaW5kZXgYCCABKAQSEwoLbGl2ZV9sZWFzZXMYCSABKAQSDQoFZmxvb3IYCiABKAQSEgoKbGFzdF90b2tlbhgLIAEoBBISCgpzdGF0ZV9oYXNoGAwgASgJEiUKB21lbWJlcnMYDSADKAsyFC5mZW5jZXBvc3QudjEuTWVtYmVyEg8KB3ZlcnNpb24YDiABKAkSEQoJdXB0aW1lX21zGA8gASgEEhAKCGluX3RvdWNoGBAgASgIEg8KB3dhaXRlcnMYESABKAQSEwoLd2FpdGVyc19tYXgYEiABKAQSFQoNd2FpdGluZ19jYWxscxgTIAEoBBIXCg9saXZlX2xlYXNlc19tYXgYFCABKAQSEAoId2F0Y2hlcnMYFSABKAQSFAoMd2F0Y2hlcnNfbWF4GBYgASgEEhwKFGhpc3Rvcnlfb2xkZXN0X2luZGV4GBcgASgEEhUKDWhpc3RvcnlfYnl0ZXMYGCABKAQSEwoLY29ubmVjdGlvbnMYGSABKAQSFwoPY29ubmVjdGlvbnNfbWF4GBogASgEEg0KBWNhbGxzGBsgASgEEhEKCWNhbGxzX21heBgcIAEoBBIUCgxsZWFzZXNfYnl0ZXMYHSABKAQSGAoQbGVhc2VzX2J5dGVzX21heBgeIAEoBBIbCg50bHNfZXhwaXJlc19hdBgfIAEoBEgAiAEBEh0KEGFjY2Vzc19maWxlX2hhc2gYICABKARIAYgBARIbCg5hdm9pZHNfbGVhZGluZxghIAEoCEgCiAEBEiYKGWlzX3Byb21vdGVkX2F1dG9tYXRpY2FsbHkYIiABKAhIA4gBAUIRCg9fdGxzX2V4cGlyZXNfYXRCEwoRX2FjY2Vzc19maWxlX2hhc2hCEQoPX2F2b2lkc19sZWFkaW5nQhwKGl9pc19wcm9tb3RlZF9hdXRvbWF0aWNhbGx5IssBCgZNZW1iZXISDwoHbm9kZV9pZBgBIAEoBBITCgtpbnN0YW5jZV9pZBgCIAEoCRIUCgxwZWVyX2FkZHJlc3MYAyABKAkSFgoOY2xpZW50X2FkZHJlc3MYBCABKAkSDQoFdm90ZXIYBSABKAgSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhwKD2xhc3RfY29udGFjdF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QhIKEF9sYXN0X2NvbnRhY3RfbXMiDwoNV2hvQW1JUmVxdWVzdCKKAQoOV2hvQW1JUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEg4KBmNhbGxlchgCIAEoCRIMCgRyZWFkGAMgAygJEgwKBGhvbGQYBCADKAkSDQoFYWRtaXQYBSADKAkSDwoHb3BlcmF0ZRgGIAEoCCJACg1SZXZva2VSZXF1ZXN0EhAKCHJlc291cmNlGAEgASgJEg0KBXRva2VuGAIgASgEEg4KBnJlYXNvbhgDIAEoCSLDAQoOUmV2b2tlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEigKB3Jldm9rZWQYAiABKAsyFS5mZW5jZXBvc3QudjEuUmV2b2tlZEgAEiQKBWVuZGVkGAMgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASKAoHdW5rbm93bhgEIAEoCzIVLmZlbmNlcG9zdC52MS5Vbmtub3duSABCCQoHb3V0Y29tZSIJCgdSZXZva2VkIjgKEVJhaXNlRmxvb3JSZXF1ZXN0Eg0KBWFib3ZlGAEgASgEEhQKDGJleW9uZF9jbG9jaxgCIAEoCCJRChJSYWlzZUZsb29yUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEg0KBWZsb29yGAIgASgEIjcKDkFkZE5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQSFAoMcGVlcl9hZGRyZXNzGAIgASgJImUKD0FkZE5vZGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISJAoGbWVtYmVyGAIgASgLMhQuZmVuY2Vwb3N0LnYxLk1lbWJlciIhCg5Qcm9tb3RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEIj8KD1Byb21vdGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXIiJAoRUmVtb3ZlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCJCChJSZW1vdmVOb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyIigKFVRyYW5zZmVyTGVhZGVyUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEImwKFlRyYW5zZmVyTGVhZGVyUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiQKBmxlYWRlchgCIAEoCzIULmZlbmNlcG9zdC52MS5MZWFkZXIiVAoRVXBkYXRlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBIUCgxwZWVyX2FkZHJlc3MYAiABKAkSGAoQb2xkX3Byb2Nlc3NfZ29uZRgDIAEoCCJCChJVcGRhdGVOb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyIiUKElJlcGxhY2VOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEInwKE1JlcGxhY2VOb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEhUKC25ld19ub2RlX2lkGAIgASgESAASFQoLd2FpdGluZ19mb3IYAyABKAlIAEIJCgdvdXRjb21lKngKBFJvbGUSFAoQUk9MRV9VTlNQRUNJRklFRBAAEg8KC1JPTEVfTEVBREVSEAESEQoNUk9MRV9GT0xMT1dFUhACEhIKDlJPTEVfQ0FORElEQVRFEAMSEAoMUk9MRV9MRUFSTkVSEAQSEAoMUk9MRV9GT1JNSU5HEAUy5wQKB0NsdXN0ZXISQwoGU3RhdHVzEhsuZmVuY2Vwb3N0LnYxLlN0YXR1c1JlcXVlc3QaHC5mZW5jZXBvc3QudjEuU3RhdHVzUmVzcG9uc2USQwoGV2hvQW1JEhsuZmVuY2Vwb3N0LnYxLldob0FtSVJlcXVlc3QaHC5mZW5jZXBvc3QudjEuV2hvQW1JUmVzcG9uc2USQwoGUmV2b2tlEhsuZmVuY2Vwb3N0LnYxLlJldm9rZVJlcXVlc3QaHC5mZW5jZXBvc3QudjEuUmV2b2tlUmVzcG9uc2USTwoKUmFpc2VGbG9vchIfLmZlbmNlcG9zdC52MS5SYWlzZUZsb29yUmVxdWVzdBogLmZlbmNlcG9zdC52MS5SYWlzZUZsb29yUmVzcG9uc2USRgoHQWRkTm9kZRIcLmZlbmNlcG9zdC52MS5BZGROb2RlUmVxdWVzdBodLmZlbmNlcG9zdC52MS5BZGROb2RlUmVzcG9uc2USRgoHUHJvbW90ZRIcLmZlbmNlcG9zdC52MS5Qcm9tb3RlUmVxdWVzdBodLmZlbmNlcG9zdC52MS5Qcm9tb3RlUmVzcG9uc2USTwoKUmVtb3ZlTm9kZRIfLmZlbmNlcG9zdC52MS5SZW1vdmVOb2RlUmVxdWVzdBogLmZlbmNlcG9zdC52MS5SZW1vdmVOb2RlUmVzcG9uc2USWwoOVHJhbnNmZXJMZWFkZXISIy5mZW5jZXBvc3QudjEuVHJhbnNmZXJMZWFkZXJSZXF1ZXN0GiQuZmVuY2Vwb3N0LnYxLlRyYW5zZmVyTGVhZGVyUmVzcG9uc2UysQEKCk1lbWJlcnNoaXASTwoKVXBkYXRlTm9kZRIfLmZlbmNlcG9zdC52MS5VcGRhdGVOb2RlUmVxdWVzdBogLmZlbmNlcG9zdC52MS5VcGRhdGVOb2RlUmVzcG9uc2USUgoLUmVwbGFjZU5vZGUSIC5mZW5jZXBvc3QudjEuUmVwbGFjZU5vZGVSZXF1ZXN0GiEuZmVuY2Vwb3N0LnYxLlJlcGxhY2VOb2RlUmVzcG9uc2VCGloYZmVuY2Vwb3N0L3YxO2ZlbmNlcG9zdHYxYgZwcm90bzM", [file_fencepost_v1_issuer]);
 
 /**
  * @generated from message fencepost.v1.StatusRequest
  */
-export type StatusRequest = Message<"fencepost.v1.StatusRequest"> & {};
+export type StatusRequest = Message<"fencepost.v1.StatusRequest"> & {
+};
 
 /**
  * Describes the message fencepost.v1.StatusRequest.
  * Use `create(StatusRequestSchema)` to create a new message.
  */
-export const StatusRequestSchema: GenMessage<StatusRequest> = /*@__PURE__*/ messageDesc(file_fencepost_v1_cluster, 0);
+export const StatusRequestSchema: GenMessage<StatusRequest> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 0);
 
 /**
  * @generated from message fencepost.v1.StatusResponse
@@ -260,7 +258,8 @@ export type StatusResponse = Message<"fencepost.v1.StatusResponse"> & {
  * Describes the message fencepost.v1.StatusResponse.
  * Use `create(StatusResponseSchema)` to create a new message.
  */
-export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/ messageDesc(file_fencepost_v1_cluster, 1);
+export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 1);
 
 /**
  * @generated from message fencepost.v1.Member
@@ -314,18 +313,21 @@ export type Member = Message<"fencepost.v1.Member"> & {
  * Describes the message fencepost.v1.Member.
  * Use `create(MemberSchema)` to create a new message.
  */
-export const MemberSchema: GenMessage<Member> = /*@__PURE__*/ messageDesc(file_fencepost_v1_cluster, 2);
+export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 2);
 
 /**
  * @generated from message fencepost.v1.WhoAmIRequest
  */
-export type WhoAmIRequest = Message<"fencepost.v1.WhoAmIRequest"> & {};
+export type WhoAmIRequest = Message<"fencepost.v1.WhoAmIRequest"> & {
+};
 
 /**
  * Describes the message fencepost.v1.WhoAmIRequest.
  * Use `create(WhoAmIRequestSchema)` to create a new message.
  */
-export const WhoAmIRequestSchema: GenMessage<WhoAmIRequest> = /*@__PURE__*/ messageDesc(file_fencepost_v1_cluster, 3);
+export const WhoAmIRequestSchema: GenMessage<WhoAmIRequest> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 3);
 
 /**
  * @generated from message fencepost.v1.WhoAmIResponse
@@ -374,7 +376,8 @@ export type WhoAmIResponse = Message<"fencepost.v1.WhoAmIResponse"> & {
  * Describes the message fencepost.v1.WhoAmIResponse.
  * Use `create(WhoAmIResponseSchema)` to create a new message.
  */
-export const WhoAmIResponseSchema: GenMessage<WhoAmIResponse> = /*@__PURE__*/ messageDesc(file_fencepost_v1_cluster, 4);
+export const WhoAmIResponseSchema: GenMessage<WhoAmIResponse> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 4);
 
 /**
  * @generated from message fencepost.v1.RevokeRequest
@@ -404,7 +407,8 @@ export type RevokeRequest = Message<"fencepost.v1.RevokeRequest"> & {
  * Describes the message fencepost.v1.RevokeRequest.
  * Use `create(RevokeRequestSchema)` to create a new message.
  */
-export const RevokeRequestSchema: GenMessage<RevokeRequest> = /*@__PURE__*/ messageDesc(file_fencepost_v1_cluster, 5);
+export const RevokeRequestSchema: GenMessage<RevokeRequest> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 5);
 
 /**
  * @generated from message fencepost.v1.RevokeResponse
@@ -418,51 +422,50 @@ export type RevokeResponse = Message<"fencepost.v1.RevokeResponse"> & {
   /**
    * @generated from oneof fencepost.v1.RevokeResponse.outcome
    */
-  outcome:
-    | {
-        /**
-         * The grant is revoked, by this call or an earlier copy.
-         *
-         * @generated from field: fencepost.v1.Revoked revoked = 2;
-         */
-        value: Revoked;
-        case: "revoked";
-      }
-    | {
-        /**
-         * The grant had already ended in another way.
-         *
-         * @generated from field: fencepost.v1.Ended ended = 3;
-         */
-        value: Ended;
-        case: "ended";
-      }
-    | {
-        /**
-         * @generated from field: fencepost.v1.Unknown unknown = 4;
-         */
-        value: Unknown;
-        case: "unknown";
-      }
-    | { case: undefined; value?: undefined };
+  outcome: {
+    /**
+     * The grant is revoked, by this call or an earlier copy.
+     *
+     * @generated from field: fencepost.v1.Revoked revoked = 2;
+     */
+    value: Revoked;
+    case: "revoked";
+  } | {
+    /**
+     * The grant had already ended in another way.
+     *
+     * @generated from field: fencepost.v1.Ended ended = 3;
+     */
+    value: Ended;
+    case: "ended";
+  } | {
+    /**
+     * @generated from field: fencepost.v1.Unknown unknown = 4;
+     */
+    value: Unknown;
+    case: "unknown";
+  } | { case: undefined; value?: undefined };
 };
 
 /**
  * Describes the message fencepost.v1.RevokeResponse.
  * Use `create(RevokeResponseSchema)` to create a new message.
  */
-export const RevokeResponseSchema: GenMessage<RevokeResponse> = /*@__PURE__*/ messageDesc(file_fencepost_v1_cluster, 6);
+export const RevokeResponseSchema: GenMessage<RevokeResponse> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 6);
 
 /**
  * @generated from message fencepost.v1.Revoked
  */
-export type Revoked = Message<"fencepost.v1.Revoked"> & {};
+export type Revoked = Message<"fencepost.v1.Revoked"> & {
+};
 
 /**
  * Describes the message fencepost.v1.Revoked.
  * Use `create(RevokedSchema)` to create a new message.
  */
-export const RevokedSchema: GenMessage<Revoked> = /*@__PURE__*/ messageDesc(file_fencepost_v1_cluster, 7);
+export const RevokedSchema: GenMessage<Revoked> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 7);
 
 /**
  * @generated from message fencepost.v1.RaiseFloorRequest
@@ -488,8 +491,7 @@ export type RaiseFloorRequest = Message<"fencepost.v1.RaiseFloorRequest"> & {
  * Describes the message fencepost.v1.RaiseFloorRequest.
  * Use `create(RaiseFloorRequestSchema)` to create a new message.
  */
-export const RaiseFloorRequestSchema: GenMessage<RaiseFloorRequest> =
-  /*@__PURE__*/
+export const RaiseFloorRequestSchema: GenMessage<RaiseFloorRequest> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 8);
 
 /**
@@ -513,8 +515,7 @@ export type RaiseFloorResponse = Message<"fencepost.v1.RaiseFloorResponse"> & {
  * Describes the message fencepost.v1.RaiseFloorResponse.
  * Use `create(RaiseFloorResponseSchema)` to create a new message.
  */
-export const RaiseFloorResponseSchema: GenMessage<RaiseFloorResponse> =
-  /*@__PURE__*/
+export const RaiseFloorResponseSchema: GenMessage<RaiseFloorResponse> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 9);
 
 /**
@@ -540,8 +541,7 @@ export type AddNodeRequest = Message<"fencepost.v1.AddNodeRequest"> & {
  * Describes the message fencepost.v1.AddNodeRequest.
  * Use `create(AddNodeRequestSchema)` to create a new message.
  */
-export const AddNodeRequestSchema: GenMessage<AddNodeRequest> =
-  /*@__PURE__*/
+export const AddNodeRequestSchema: GenMessage<AddNodeRequest> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 10);
 
 /**
@@ -565,8 +565,7 @@ export type AddNodeResponse = Message<"fencepost.v1.AddNodeResponse"> & {
  * Describes the message fencepost.v1.AddNodeResponse.
  * Use `create(AddNodeResponseSchema)` to create a new message.
  */
-export const AddNodeResponseSchema: GenMessage<AddNodeResponse> =
-  /*@__PURE__*/
+export const AddNodeResponseSchema: GenMessage<AddNodeResponse> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 11);
 
 /**
@@ -583,8 +582,7 @@ export type PromoteRequest = Message<"fencepost.v1.PromoteRequest"> & {
  * Describes the message fencepost.v1.PromoteRequest.
  * Use `create(PromoteRequestSchema)` to create a new message.
  */
-export const PromoteRequestSchema: GenMessage<PromoteRequest> =
-  /*@__PURE__*/
+export const PromoteRequestSchema: GenMessage<PromoteRequest> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 12);
 
 /**
@@ -601,8 +599,7 @@ export type PromoteResponse = Message<"fencepost.v1.PromoteResponse"> & {
  * Describes the message fencepost.v1.PromoteResponse.
  * Use `create(PromoteResponseSchema)` to create a new message.
  */
-export const PromoteResponseSchema: GenMessage<PromoteResponse> =
-  /*@__PURE__*/
+export const PromoteResponseSchema: GenMessage<PromoteResponse> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 13);
 
 /**
@@ -619,8 +616,7 @@ export type RemoveNodeRequest = Message<"fencepost.v1.RemoveNodeRequest"> & {
  * Describes the message fencepost.v1.RemoveNodeRequest.
  * Use `create(RemoveNodeRequestSchema)` to create a new message.
  */
-export const RemoveNodeRequestSchema: GenMessage<RemoveNodeRequest> =
-  /*@__PURE__*/
+export const RemoveNodeRequestSchema: GenMessage<RemoveNodeRequest> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 14);
 
 /**
@@ -637,8 +633,7 @@ export type RemoveNodeResponse = Message<"fencepost.v1.RemoveNodeResponse"> & {
  * Describes the message fencepost.v1.RemoveNodeResponse.
  * Use `create(RemoveNodeResponseSchema)` to create a new message.
  */
-export const RemoveNodeResponseSchema: GenMessage<RemoveNodeResponse> =
-  /*@__PURE__*/
+export const RemoveNodeResponseSchema: GenMessage<RemoveNodeResponse> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 15);
 
 /**
@@ -657,8 +652,7 @@ export type TransferLeaderRequest = Message<"fencepost.v1.TransferLeaderRequest"
  * Describes the message fencepost.v1.TransferLeaderRequest.
  * Use `create(TransferLeaderRequestSchema)` to create a new message.
  */
-export const TransferLeaderRequestSchema: GenMessage<TransferLeaderRequest> =
-  /*@__PURE__*/
+export const TransferLeaderRequestSchema: GenMessage<TransferLeaderRequest> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 16);
 
 /**
@@ -682,8 +676,7 @@ export type TransferLeaderResponse = Message<"fencepost.v1.TransferLeaderRespons
  * Describes the message fencepost.v1.TransferLeaderResponse.
  * Use `create(TransferLeaderResponseSchema)` to create a new message.
  */
-export const TransferLeaderResponseSchema: GenMessage<TransferLeaderResponse> =
-  /*@__PURE__*/
+export const TransferLeaderResponseSchema: GenMessage<TransferLeaderResponse> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 17);
 
 /**
@@ -717,8 +710,7 @@ export type UpdateNodeRequest = Message<"fencepost.v1.UpdateNodeRequest"> & {
  * Describes the message fencepost.v1.UpdateNodeRequest.
  * Use `create(UpdateNodeRequestSchema)` to create a new message.
  */
-export const UpdateNodeRequestSchema: GenMessage<UpdateNodeRequest> =
-  /*@__PURE__*/
+export const UpdateNodeRequestSchema: GenMessage<UpdateNodeRequest> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 18);
 
 /**
@@ -735,8 +727,7 @@ export type UpdateNodeResponse = Message<"fencepost.v1.UpdateNodeResponse"> & {
  * Describes the message fencepost.v1.UpdateNodeResponse.
  * Use `create(UpdateNodeResponseSchema)` to create a new message.
  */
-export const UpdateNodeResponseSchema: GenMessage<UpdateNodeResponse> =
-  /*@__PURE__*/
+export const UpdateNodeResponseSchema: GenMessage<UpdateNodeResponse> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 19);
 
 /**
@@ -753,8 +744,7 @@ export type ReplaceNodeRequest = Message<"fencepost.v1.ReplaceNodeRequest"> & {
  * Describes the message fencepost.v1.ReplaceNodeRequest.
  * Use `create(ReplaceNodeRequestSchema)` to create a new message.
  */
-export const ReplaceNodeRequestSchema: GenMessage<ReplaceNodeRequest> =
-  /*@__PURE__*/
+export const ReplaceNodeRequestSchema: GenMessage<ReplaceNodeRequest> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 20);
 
 /**
@@ -769,34 +759,30 @@ export type ReplaceNodeResponse = Message<"fencepost.v1.ReplaceNodeResponse"> & 
   /**
    * @generated from oneof fencepost.v1.ReplaceNodeResponse.outcome
    */
-  outcome:
-    | {
-        /**
-         * The id of the new node, which is a member now.
-         *
-         * @generated from field: uint64 new_node_id = 2;
-         */
-        value: bigint;
-        case: "newNodeId";
-      }
-    | {
-        /**
-         * Nothing was done yet. The text says what the leader waits for.
-         *
-         * @generated from field: string waiting_for = 3;
-         */
-        value: string;
-        case: "waitingFor";
-      }
-    | { case: undefined; value?: undefined };
+  outcome: {
+    /**
+     * The id of the new node, which is a member now.
+     *
+     * @generated from field: uint64 new_node_id = 2;
+     */
+    value: bigint;
+    case: "newNodeId";
+  } | {
+    /**
+     * Nothing was done yet. The text says what the leader waits for.
+     *
+     * @generated from field: string waiting_for = 3;
+     */
+    value: string;
+    case: "waitingFor";
+  } | { case: undefined; value?: undefined };
 };
 
 /**
  * Describes the message fencepost.v1.ReplaceNodeResponse.
  * Use `create(ReplaceNodeResponseSchema)` to create a new message.
  */
-export const ReplaceNodeResponseSchema: GenMessage<ReplaceNodeResponse> =
-  /*@__PURE__*/
+export const ReplaceNodeResponseSchema: GenMessage<ReplaceNodeResponse> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 21);
 
 /**
@@ -841,7 +827,8 @@ export enum Role {
 /**
  * Describes the enum fencepost.v1.Role.
  */
-export const RoleSchema: GenEnum<Role> = /*@__PURE__*/ enumDesc(file_fencepost_v1_cluster, 0);
+export const RoleSchema: GenEnum<Role> = /*@__PURE__*/
+  enumDesc(file_fencepost_v1_cluster, 0);
 
 /**
  * @generated from service fencepost.v1.Cluster
@@ -856,7 +843,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof StatusRequestSchema;
     output: typeof StatusResponseSchema;
-  };
+  },
   /**
    * Returns the name and the permissions of the caller.
    *
@@ -866,7 +853,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof WhoAmIRequestSchema;
     output: typeof WhoAmIResponseSchema;
-  };
+  },
   /**
    * Ends a grant. The request names the token, so a repeated or late call never affects a newer grant.
    *
@@ -876,7 +863,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof RevokeRequestSchema;
     output: typeof RevokeResponseSchema;
-  };
+  },
   /**
    * Makes all future tokens greater than a number, for instance than the tokens of a system that you migrate
    * from. It never lowers anything.
@@ -887,7 +874,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof RaiseFloorRequestSchema;
     output: typeof RaiseFloorResponseSchema;
-  };
+  },
   /**
    * Adds a running, blank node (started with `--join`) as a learner: it receives the log but has no vote.
    * Node ids are never reused. Watch its progress with Status, then promote it.
@@ -898,7 +885,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof AddNodeRequestSchema;
     output: typeof AddNodeResponseSchema;
-  };
+  },
   /**
    * Gives a vote to a learner that has caught up.
    *
@@ -908,7 +895,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof PromoteRequestSchema;
     output: typeof PromoteResponseSchema;
-  };
+  },
   /**
    * Removes a node: voter or learner, alive or dead. Refused if the remaining nodes would have no quorum.
    *
@@ -918,7 +905,7 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof RemoveNodeRequestSchema;
     output: typeof RemoveNodeResponseSchema;
-  };
+  },
   /**
    * Transfers leadership to another voter.
    *
@@ -928,8 +915,9 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof TransferLeaderRequestSchema;
     output: typeof TransferLeaderResponseSchema;
-  };
-}> = /*@__PURE__*/ serviceDesc(file_fencepost_v1_cluster, 0);
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_fencepost_v1_cluster, 0);
 
 /**
  * Repairs of members. Nodes before 0.1.1 answer with UNIMPLEMENTED.
@@ -947,7 +935,7 @@ export const Membership: GenService<{
     methodKind: "unary";
     input: typeof UpdateNodeRequestSchema;
     output: typeof UpdateNodeResponseSchema;
-  };
+  },
   /**
    * Starts to replace a member by the blank node that runs at its peer address. Repeat the call until the response
    * has `new_node_id`. The cluster then removes the member and promotes the new node by itself.
@@ -958,5 +946,7 @@ export const Membership: GenService<{
     methodKind: "unary";
     input: typeof ReplaceNodeRequestSchema;
     output: typeof ReplaceNodeResponseSchema;
-  };
-}> = /*@__PURE__*/ serviceDesc(file_fencepost_v1_cluster, 1);
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_fencepost_v1_cluster, 1);
+
