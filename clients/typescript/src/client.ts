@@ -21,6 +21,7 @@ import { HOLDER_START_CHARS, ownerOf, validOwner } from "./owner.js";
 import { AdmitCall } from "./register.js";
 import { Renewer } from "./renewer.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
+import { SlotCallers } from "./slot-callers.js";
 import { SlotSearch, validSemaphore } from "./slots.js";
 import { withEffect } from "./status.js";
 import { checkIssuer, formatTicket, parseTicket, refusalOf, type Ticket } from "./ticket.js";
@@ -86,6 +87,7 @@ type Work<T, H extends Held = Lease> = (held: H) => T | PromiseLike<T>;
 export class Client {
   readonly #session: Session;
   readonly #calls = new Set<Promise<unknown>>();
+  readonly #slotCallers = new SlotCallers();
   readonly #closed = new AbortController();
   #closing?: Promise<void>;
 
@@ -358,7 +360,7 @@ export class Client {
   #holdSlot(resource: string, slots: number, options: HoldOptions): Promise<StartedHold<Lease>> {
     const request = { ...validSemaphore(resource, slots), waitMs: waitOf(options) };
     return this.#hold(resource, options, (hold, signal) =>
-      new SlotSearch(this.#session.transport, hold, request, signal).run(),
+      new SlotSearch(this.#session.transport, hold, request, signal).run(this.#slotCallers),
     );
   }
 

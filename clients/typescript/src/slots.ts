@@ -7,6 +7,7 @@ import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { lostBeforeUse, type Hold } from "./hold.js";
 import type { Grant, HeldLease } from "./lease.js";
 import { randomId } from "./random.js";
+import type { OwnCallers, SlotCallers } from "./slot-callers.js";
 import { LIST_INTERVAL_MS, SlotWatch } from "./slot-watch.js";
 import { isRetryable, StatusError } from "./status.js";
 import type { Transport } from "./transport.js";
@@ -21,6 +22,8 @@ const QUEUE_TTL_MS = 5000;
 const PAGE_SIZE = 1000;
 /** How many races a caller may lose before it queues, where it cannot starve. */
 const ARRIVAL_TRIES = 4;
+/** With more callers of this client for each slot, a second race is not worth its calls. */
+const RACERS_PER_SLOT_MAX = 16;
 /** The longest pause of a waiter, for each caller ahead of it. */
 const PAUSE_PER_CALLER_MAX_MS = 1000;
 /** How long the caller waits until it has left the queue, which work that blocks the event loop would stop. */
@@ -68,9 +71,10 @@ export class SlotSearch {
     this.#waitEnd = nowMs() + request.waitMs;
   }
 
-  async run(): Promise<HeldLease> {
+  async run(callers: SlotCallers): Promise<HeldLease> {
     const { name, slots, waitMs } = this.request;
-    const grant = waitMs > 0 ? ((await this.#tryOnArrival()) ?? (await this.#wait())) : await this.#tryWithoutWait();
+    const search = async (own: OwnCallers) => (await this.#tryOnArrival(own)) ?? this.#wait(own);
+    const grant = await (waitMs > 0 ? callers.during(name, search) : this.#tryWithoutWait());
     this.signal.throwIfAborted();
     if (!grant) {
       const hint = this.hold.reentryHint(this.#slots.slice(0, slots));
@@ -86,25 +90,29 @@ export class SlotSearch {
   }
 
   /** Tries the lowest spare slot, and random ones after it has lost a race. */
-  async #tryOnArrival(): Promise<Grant | undefined> {
-    for (let lost = 0; lost < ARRIVAL_TRIES; lost++) {
+  async #tryOnArrival(own: OwnCallers): Promise<Grant | undefined> {
+    const { slots } = this.request;
+    for (let lost = 0; lost < ARRIVAL_TRIES && own.queued.length < slots; lost++) {
       const first = await this.#look();
       const { spare } = first.othersWait && first.spare.length > 0 ? await this.#look(await this.#countAhead()) : first;
       if (spare.length === 0) break;
       const grant = await this.#acquire(spare[lost && randomId(2).readUInt16BE() % spare.length]!, 0);
       if (grant) return grant;
+      if (own.searching > RACERS_PER_SLOT_MAX * slots) break;
     }
     return undefined;
   }
 
-  async #wait(): Promise<Grant | undefined> {
+  async #wait({ queued }: OwnCallers): Promise<Grant | undefined> {
     const leave = new AbortController();
     const stopListening = onAbort(this.signal, () => leave.abort(this.signal.reason));
     const turn = this.#acquire(this.#queue, this.#remainingWaitMs(), QUEUE_TTL_MS, leave.signal);
     const hasEnded = Promise.allSettled([turn.then((queue) => (this.#isFirst = queue !== undefined))]);
+    queued.push(this);
     try {
-      return (await this.#pollBehindOthers(hasEnded)) ?? ((await turn) && (await this.#waitAsFirst()));
+      return (await this.#pollBehindOthers(hasEnded, queued)) ?? ((await turn) && (await this.#waitAsFirst()));
     } finally {
+      queued.splice(queued.indexOf(this), 1);
       stopListening();
       leave.abort();
       await hasEnded;
@@ -115,12 +123,15 @@ export class SlotSearch {
   }
 
   /** Looks for a spare slot until the request for the queue lock has ended. */
-  async #pollBehindOthers(hasEnded: Promise<object>): Promise<Grant | undefined> {
+  async #pollBehindOthers(hasEnded: Promise<object>, queued: object[]): Promise<Grant | undefined> {
+    const { slots } = this.request;
+    const shortestPauseMs = (ahead: number) => LIST_INTERVAL_MS * Math.max(1, Math.floor(ahead / slots));
     const joined = nowMs();
     let mostAhead = 1;
-    let pauseMs = LIST_INTERVAL_MS;
+    let pauseMs = shortestPauseMs(queued.indexOf(this));
     while (!(await within(pauseMs, hasEnded))) {
-      const ahead = await this.#countAhead();
+      const ownAhead = queued.indexOf(this);
+      const ahead = ownAhead >= slots ? ownAhead : await this.#countAhead();
       const { spare } = await this.#look(ahead);
       const grant = await this.#trySlots(spare).catch((error: unknown) => {
         // A quota counts both the waiter and the slot. It may have room when the caller is first.
@@ -131,7 +142,7 @@ export class SlotSearch {
       if (grant) return grant;
       mostAhead = Math.max(mostAhead, ahead);
       pauseMs = ((nowMs() - joined) / 2) * (ahead / mostAhead);
-      pauseMs = Math.max(LIST_INTERVAL_MS, Math.min(pauseMs, ahead * PAUSE_PER_CALLER_MAX_MS));
+      pauseMs = Math.max(shortestPauseMs(ahead), Math.min(pauseMs, ahead * PAUSE_PER_CALLER_MAX_MS));
     }
     return undefined;
   }

@@ -197,3 +197,34 @@ test("in memory, only a waiter watches, and it gets its slot without a List", as
   cluster.revoke("s/slots/0");
   assert.deepEqual([await hold, list.mock.callCount()], ["s/slots/0", 0]);
 });
+
+test("a waiter behind enough callers of its own client does not ask for its position", async (t) => {
+  const { client, list, acquire, inspect } = await fakeCluster(t);
+  list.usually = () => page("0", "queue");
+  acquire.usually = noResponse;
+  const controller = new AbortController();
+  const wait = () => assert.rejects(client.holdSlot("s", 1, { ...WAIT, signal: controller.signal }, mustNotRun));
+  const first = wait();
+  await until(() => acquire.requests.length === 1);
+  const second = wait();
+  const before = inspect.requests.length;
+  await until(() => inspect.requests.length >= before + 3);
+  assert.deepEqual([list.requests.length, new Set(inspect.requests.map(({ holder }) => holder)).size], [1, 1]);
+  controller.abort();
+  await Promise.all([first, second]);
+
+  // Callers that have left no longer count.
+  list.usually = () => page();
+  acquire.usually = () => granted();
+  await client.holdSlot("s", 1, WAIT, resourceOf);
+  assert.deepEqual(resourcesOf(acquire), [QUEUE, QUEUE, "s/slots/0"]);
+});
+
+test("in a burst, a caller queues after its first lost race", async (t) => {
+  const list = t.mock.method(MemoryIssuer.prototype, "list");
+  const client = MemoryCluster.isolated().client();
+  const holds = Promise.allSettled(Array.from({ length: 20 }, () => client.acquireSlot("s", 1, WAIT)));
+  t.after(() => Promise.all([client.close(), holds]));
+  await until(async () => (await client.inspect(QUEUE)).waiters === 18);
+  assert.ok(list.mock.callCount() < 30, `${list.mock.callCount()} Lists`);
+});
