@@ -227,6 +227,56 @@ def test_large_replies_are_not_kept_so_only_reads_run_again(client):
     assert client.llen(KEY) == 1
 
 
+def after_large_read(client, setup, command):
+    client.set(OTHER, bytes(1000))
+    once(client, 1, setup)
+    return ["GET", OTHER], command
+
+
+STREAM, PLACE = ["XADD", KEY, "1-1", "a", "b"], ["GEOADD", KEY, 0, 0, "store-1"]
+
+
+@pytest.mark.parametrize(
+    ("setup", "command"),
+    [
+        (STREAM, ["TIME"]),
+        (STREAM, ["xinfo", "stream", KEY]),
+        (STREAM, ["OBJECT", "ENCODING", KEY]),
+        (STREAM, ["MEMORY", "USAGE", KEY]),
+        (PLACE, ["SORT", KEY, "ALPHA"]),
+        (PLACE, ["GEORADIUS", KEY, 0, 0, 1, "km"]),
+        (PLACE, ["GEORADIUSBYMEMBER", KEY, "store-1", 1, "km"]),
+        (["SET", KEY, 1], ["GETEX", KEY]),
+        (["SET", KEY, 1], ["BITFIELD", KEY, "GET", "u8", 0]),
+    ],
+)
+def test_reads_without_the_flag_readonly_run_again(client, setup, command):
+    commands = after_large_read(client, setup, command)
+    for _ in range(2):
+        large, reply = once(client, 2, *commands)
+        assert large == bytes(1000)
+        assert reply
+
+
+@pytest.mark.parametrize(
+    ("setup", "command"),
+    [
+        (STREAM, ["PUBLISH", "news", "done"]),
+        (STREAM, ["XGROUP", "CREATE", KEY, "group", 0]),
+        (PLACE, ["SORT", KEY, "ALPHA", "store", KEY]),
+        (PLACE, ["GEORADIUS", KEY, 0, 0, 1, "km", "STOREDIST", KEY]),
+        (PLACE, ["GEORADIUSBYMEMBER", KEY, "store-1", 1, "km", "STORE", KEY]),
+        (["SET", KEY, 1], ["GETEX", KEY, "EX", 1000]),
+        (["SET", KEY, 1], ["BITFIELD", KEY, "GET", "u8", 0, "incrby", "u8", 0, 1]),
+    ],
+)
+def test_their_forms_with_an_effect_do_not_run_again(client, setup, command):
+    commands = after_large_read(client, setup, command)
+    once(client, 2, *commands)
+    with refused("^FENCEREPEAT"):
+        once(client, 2, *commands)
+
+
 @pytest.mark.parametrize("number", [9, 10, 0, "x"])
 def test_a_late_copy_or_a_used_number_changes_nothing(client, number):
     once(client, 9, ["SET", KEY, "old"])

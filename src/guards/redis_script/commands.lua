@@ -166,11 +166,37 @@ local function run_commands()
     return replies
 end
 
+local function has_read_only_flag(name)
+    local info = redis.pcall('COMMAND', 'INFO', name)[1]
+    for _, flag in ipairs(info and info[3] or {}) do
+        if flag.ok == 'readonly' then return true end
+    end
+    return false
+end
+
+local function is_read_only(words)
+    -- These commands lack the flag, but write only if a word after the key matches one of the patterns.
+    -- For Redis, an option ends with its word or at a zero byte, which is what %f[%z] matches.
+    local writing_options = {
+        TIME = {}, GETEX = {'.'}, BITFIELD = {'^SET', '^INCRBY'},
+        SORT = {'^STORE%f[%z]'}, GEORADIUS = {'^STORE'}, GEORADIUSBYMEMBER = {'^STORE%f[%z]', '^STOREDIST'},
+    }
+    local patterns = writing_options[words[1]:upper()]
+    if not patterns then
+        -- Since Redis 7, each subcommand has its own flags, under a name such as XINFO|STREAM.
+        return has_read_only_flag(words[1]) or words[2] and has_read_only_flag(words[1] .. '|' .. words[2])
+    end
+    for i = 3, #words do
+        for _, pattern in ipairs(patterns) do
+            if words[i]:upper():find(pattern) then return false end
+        end
+    end
+    return true
+end
+
 local function are_commands_read_only()
     for _, words in ipairs(commands) do
-        local info, is_read_only = redis.pcall('COMMAND', 'INFO', words[1])[1], false
-        for _, flag in ipairs(info and info[3] or {}) do is_read_only = is_read_only or flag.ok == 'readonly' end
-        if not is_read_only then return false end
+        if not is_read_only(words) then return false end
     end
     return true
 end
