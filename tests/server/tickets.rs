@@ -3,15 +3,18 @@
 use std::time::Duration;
 
 use fencepost_proto::v1::{
-    self, EndedHow, resume_response::Outcome, tickets_client::TicketsClient,
+    self, EndedHow, issuer_client::IssuerClient, resume_response::Outcome,
+    tickets_client::TicketsClient, withdraw_response::Outcome as Withdrawn,
 };
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use futures_util::future::join_all;
 use tonic::{Code, Status, transport::Channel};
 
 use crate::{
+    access::{channel, files},
     nodes::{Nodes, acquire, assert_invalid, error_info, expect_token, inspect, release, value},
     stalled_output::Pipe,
+    tls_files::Files,
     waiters::{LONG_MS, PendingAcquire, wait},
 };
 
@@ -240,4 +243,82 @@ async fn a_release_counts_that_the_leader_has_committed_but_not_applied() {
     pipe.read_until("blocks").await;
     let outcome = send(nodes.raw(0), resume(token, "a")).await;
     assert_eq!(outcome.unwrap(), refused(EndedHow::Released));
+}
+
+/// Returns a ticket from before access control, and the connections of two callers that may hold its resource.
+async fn older_ticket(nodes: &mut Nodes, files: &Files) -> (u64, [Channel; 2]) {
+    let token = ticket(nodes, 0).await;
+    nodes.stop(0).await;
+    let caller = |name| format!("[{name}]\ncertificates = ['{name}.internal']\nhold = ['r']\n");
+    files.write("access.toml", &["billing", "ops"].map(caller).concat());
+    files.secure(nodes);
+    nodes.run(0).await.unwrap();
+    nodes.leader().await;
+    let connect = |name| channel(files, nodes, 0, Some(name));
+    (token, ["client", "ops"].map(connect))
+}
+
+async fn withdraw(channel: &Channel, id: &str) -> Withdrawn {
+    let request = v1::WithdrawRequest {
+        resource: "r".into(),
+        holder: "sender".into(),
+        request_id: id.to_owned().into(),
+        attempt: 1,
+        asked_at: None,
+    };
+    let response = IssuerClient::new(channel.clone()).withdraw(request).await;
+    response.unwrap().into_inner().outcome.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_its_caller_withdraws_the_resume_of_a_grant_from_before_access_control() {
+    let (mut nodes, files) = (Nodes::start(1).await, files());
+    let (token, [billing, ops]) = older_ticket(&mut nodes, &files).await;
+    withdraw(&billing, "a").await;
+    let late = send(billing.clone(), resume(token, "a")).await.unwrap();
+    assert!(matches!(late, Outcome::Left(_)), "{late:?}");
+
+    withdraw(&ops, "b").await;
+    let grant = granted(send(billing.clone(), resume(token, "b")).await.unwrap());
+    for _ in 0..2 {
+        let found = withdraw(&billing, "b").await;
+        assert!(
+            matches!(&found, Withdrawn::Granted(it) if it.token == grant.token),
+            "{found:?}"
+        );
+    }
+    assert!(matches!(withdraw(&billing, "a").await, Withdrawn::Left(_)));
+
+    // An acquire with the same name is another holder, and can still be withdrawn.
+    withdraw(&billing, "c").await;
+    let request = v1::AcquireRequest {
+        request_id: "c".into(),
+        attempt: 1,
+        ..acquire("r", "sender", LONG_MS)
+    };
+    let late = IssuerClient::new(billing).acquire(request).await.unwrap();
+    let late = late.into_inner().outcome.unwrap();
+    assert!(
+        matches!(late, v1::acquire_response::Outcome::Left(_)),
+        "{late:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resume_of_an_older_grant_and_its_simultaneous_withdrawal_agree() {
+    let (mut nodes, files) = (Nodes::start(1).await, files());
+    let (mut token, [billing, _]) = older_ticket(&mut nodes, &files).await;
+    for round in 0..20 {
+        let id = round.to_string();
+        let mut tickets = TicketsClient::new(billing.clone());
+        let (withdrawn, resumed) =
+            tokio::join!(withdraw(&billing, &id), tickets.resume(resume(token, &id)));
+        match (withdrawn, resumed.unwrap().into_inner().outcome.unwrap()) {
+            (Withdrawn::Left(_), Outcome::Left(_)) => {}
+            (Withdrawn::Granted(found), Outcome::Granted(grant)) if found.token == grant.token => {
+                token = value(grant.token.as_ref());
+            }
+            different => panic!("{different:?}"),
+        }
+    }
 }

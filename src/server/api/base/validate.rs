@@ -208,7 +208,7 @@ pub(in crate::api) fn token(field: &str, value: u64) -> Result<TokenValue, Failu
     TokenValue::new(value).map_err(|error| invalid(field, "1 to 2^63 - 1", error))
 }
 
-fn request_id(bytes: &[u8]) -> Result<RequestId, Failure> {
+pub(in crate::api) fn request_id(bytes: &[u8]) -> Result<RequestId, Failure> {
     RequestId::new(bytes).map_err(|error| invalid("request_id", "1 to 64 bytes", error))
 }
 

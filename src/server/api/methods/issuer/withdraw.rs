@@ -2,10 +2,13 @@
 
 use std::time::Instant;
 
-use fencepost_core::grant::LeftHow;
+use fencepost_core::{
+    grant::{LeftHow, RequestId},
+    resource::ResourceName,
+};
 use fencepost_issuer::{Command, Outcome, Replica, WithdrawOutcome, Withdrawal};
 use fencepost_proto::{
-    failure::Failure,
+    failure::{Effect, Failure},
     v1::{self, withdraw_response::Outcome as Wire},
 };
 
@@ -22,28 +25,66 @@ use super::outcome::forgotten_request;
 #[derive(Debug)]
 pub(in crate::api) struct Withdraw;
 
+#[derive(Debug)]
+pub(in crate::api) struct ValidatedWithdraw {
+    leaving: Withdrawal,
+    resource: ResourceName,
+    id: RequestId,
+}
+
 impl Method for Withdraw {
     const PRIORITY: Priority = Priority::High;
     type Request = v1::WithdrawRequest;
     type Response = v1::WithdrawResponse;
-    type Validated = Withdrawal;
+    type Validated = ValidatedWithdraw;
 
-    fn validate(request: &Self::Request) -> Result<Withdrawal, Failure> {
-        validate::withdraw(request)
+    fn validate(request: &Self::Request) -> Result<ValidatedWithdraw, Failure> {
+        Ok(ValidatedWithdraw {
+            leaving: validate::withdraw(request)?,
+            resource: validate::resource("", &request.resource)?,
+            id: validate::request_id(&request.request_id)?,
+        })
     }
 
     async fn execute(
         backend: &Backend,
-        leaving: &Withdrawal,
+        withdraw: &ValidatedWithdraw,
         deadline: Instant,
     ) -> Result<Self::Response, CallError> {
-        let (outcome, header) = match backend.idle_withdrawal(*leaving, deadline).await? {
+        Self::execute_for(backend, "", withdraw, deadline).await
+    }
+
+    async fn execute_for(
+        backend: &Backend,
+        caller: &str,
+        withdraw: &ValidatedWithdraw,
+        deadline: Instant,
+    ) -> Result<Self::Response, CallError> {
+        let ValidatedWithdraw {
+            leaving,
+            resource,
+            id,
+        } = withdraw;
+        let (mut outcome, mut header) = match backend.idle_withdrawal(*leaving, deadline).await? {
             Some(outcome) => (outcome, backend.node.current_header()),
             None => {
                 let (outcome, applied) = backend.withdraw(*leaving, deadline).await?;
                 (outcome, backend.node.header(applied))
             }
         };
+        if outcome == WithdrawOutcome::Marked {
+            let resumed =
+                backend.resumed_older_grant(caller, resource, id, leaving.request, deadline);
+            // The withdrawal has left its mark already.
+            let resumed = resumed.await.map_err(|error| Failure {
+                effect: Effect::Unknown,
+                ..error.into_failure()
+            })?;
+            if let Some(token) = resumed {
+                outcome = WithdrawOutcome::Granted { token };
+                header = backend.node.current_header();
+            }
+        }
         let left = |how: LeftHow| {
             Wire::Left(v1::Left {
                 how: v1::LeftHow::from(how).into(),

@@ -3,7 +3,7 @@
 use fencepost_core::{grant::EndedHow, resource::Holder, token::Token};
 use fencepost_issuer::{Machine, RequestStatus};
 
-use super::ValidatedResume;
+use super::{ValidatedResume, older_grants};
 
 /// The response to a request that must not be proposed.
 #[derive(PartialEq, Eq)]
@@ -11,6 +11,7 @@ pub(super) enum Answer {
     /// An earlier copy of the request has this live grant.
     Granted(Token),
     Refused(Option<EndedHow>),
+    Withdrawn,
     IdReused,
     /// The ticket is live, and this is its holder.
     OtherCaller(Holder),
@@ -27,7 +28,12 @@ pub(super) fn check(
     let ticket = ticket.filter(|grant| grant.resource == acquire.resource);
     let refused = || Answer::Refused(machine.how_ended(*token));
     match (machine.request_status(&acquire.request), ticket) {
-        (RequestStatus::Unknown, Some(grant)) if grant.holder == acquire.holder => Ok(()),
+        (RequestStatus::Unknown, Some(grant)) if grant.holder == acquire.holder => {
+            match older_grants::is_withdrawn(machine, caller, resume) {
+                true => Err(Answer::Withdrawn),
+                false => Ok(()),
+            }
+        }
         (RequestStatus::Unknown, Some(grant)) if is_of_other_caller(&grant.holder, caller) => {
             Err(Answer::OtherCaller(grant.holder.clone()))
         }

@@ -13,12 +13,13 @@
 //! any Acquire of its holder, and is still the only one for this ticket.
 
 mod check;
+mod older_grants;
 mod pending;
 
 use std::time::Instant;
 
 use fencepost_core::{
-    grant::{EndedHow, LeftHow},
+    grant::{EndedHow, LeftHow, RequestId},
     resource::IssuerName,
     token::TokenValue,
 };
@@ -47,6 +48,7 @@ pub(in crate::api) struct Resume;
 pub(in crate::api) struct ValidatedResume {
     /// It has the resource and the holder of the ticket.
     acquire: Acquire,
+    request_id: RequestId,
     token: TokenValue,
     issuer: IssuerName,
     is_first_copy: bool,
@@ -83,6 +85,7 @@ impl Method for Resume {
         };
         Ok(ValidatedResume {
             acquire: validate::acquire(&acquire)?,
+            request_id: validate::request_id(&request.request_id)?,
             token: validate::token("token", request.token)?,
             issuer: validate::issuer(&request.issuer)?,
             is_first_copy: request.attempt == 1,
@@ -212,6 +215,7 @@ impl Backend {
         match answer {
             Answer::Granted(token) => Ok(Wire::Granted(self.existing_grant(token))),
             Answer::Refused(how) => Ok(self.refuse_ticket(how)),
+            Answer::Withdrawn => Ok(left(LeftHow::Withdrawn)),
             Answer::IdReused => Err(reused()),
             Answer::OtherCaller(holder) => Err(Failure::new(
                 Reason::PermissionDenied,
