@@ -28,6 +28,7 @@ step_alerts() {
 
 step_monitoring() {
     install_prometheus
+    command -v nft >/dev/null || apt_install nftables
     FENCEPOST_BINARY="$(debug_binary)" tests/deploy/monitoring
 }
 
@@ -65,6 +66,15 @@ step_compose() {
     from_conda docker-buildx=0.34.1 docker-buildx
     prepare_debian
     FENCEPOST_BINARY="$(release_binary)" tests/deploy/compose
+    install_dotenv_libraries
+    FENCEPOST_BINARY="$(release_binary)" tests/deploy/variables "$tools/dotenv"
+}
+
+install_dotenv_libraries() {
+    from_apt systemd-analyze systemd
+    python3 -m pip install --quiet --upgrade --target "$tools/dotenv/python" python-dotenv==1.1.1
+    npm install --silent --prefix "$tools/dotenv" dotenv@17.2.3
+    GOBIN="$tools/dotenv" go install github.com/joho/godotenv/cmd/godotenv@v1.5.1
 }
 
 step_helm() {

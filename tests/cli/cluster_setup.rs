@@ -305,18 +305,19 @@ async fn git_ignores_each_secret() {
     }
 }
 
-/// systemd takes only the lines that are plain assignments.
+/// systemd takes only plain assignments, and dotenv libraries need `=` in each line. `tests/deploy/variables` runs those.
 #[tokio::test]
 async fn the_variables_of_a_caller_are_assigned_and_exported() {
     let parent = scratch::in_memory();
     run(parent.path(), INIT, 0).await;
     let assigned = "grep -c '^FENCEPOST_[A-Z_]*=' prod/app.env";
-    let exported = ". prod/ops.env; . prod/app.env; bash -c 'echo ${!FENCEPOST_@}.'";
+    let exported = ". prod/ops.env; . prod/app.env; echo $(env | grep '^FENCEPOST_.*=.' | cut -d= -f1 | sort).";
+    let others = "grep -cvE '^#|^(export )?[A-Z_]+=' prod/app.env";
     let names = "FENCEPOST_ACCESS_TOKEN_FILE FENCEPOST_CA FENCEPOST_ENDPOINTS.";
     expect(
         parent.path(),
         "",
-        &[(assigned, 0, "3"), (exported, 0, names)],
+        &[(assigned, 0, "3"), (exported, 0, names), (others, 1, "0")],
     )
     .await;
 }

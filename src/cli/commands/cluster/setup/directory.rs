@@ -158,25 +158,32 @@ impl Directory {
         values.iter().map(parse).collect()
     }
 
-    /// Writes the files that a shell or systemd reads to act as one of the two callers. systemd ignores lines without `=`, and
-    /// those that begin with `export`.
+    /// Writes the files that a shell, systemd or a dotenv library reads to act as one of the two callers.
+    ///
+    /// A shell needs `export`, and systemd ignores lines that begin with it, so each value appears twice. Dotenv libraries
+    /// misread lines without `=`, so the credentials of the other caller are emptied instead of unset.
     pub(super) fn write_environments(&self) -> exit::CommandResult {
         let directory = std::path::absolute(&self.path)?;
         let set = |variable, value: &str| {
-            format!(
-                "FENCEPOST_{variable}={}\nexport FENCEPOST_{variable}\n",
-                quote(value)
-            )
+            // Only shells understand how `quote` escapes an apostrophe.
+            let value = match value.contains('\'') && !value.contains(['"', '$', '`', '\\']) {
+                true => format!("\"{value}\""),
+                false => quote(value),
+            };
+            format!("FENCEPOST_{variable}={value}\nexport FENCEPOST_{variable}={value}\n")
         };
         let file = |variable, name| set(variable, &directory.join(name).display().to_string());
+        let clear = |variable| format!("export FENCEPOST_{variable}=''\n");
         let cluster = format!(
             "# `fencepost cluster bundle` replaces this file, so edit only a copy. Run it after you have moved or copied the directory.\n\
-             unset FENCEPOST_CERT FENCEPOST_KEY FENCEPOST_ACCESS_TOKEN_FILE\n{}{}",
+             # Each value appears twice, for systemd and for shells. In a copy, change both lines.\n{}{}",
             set("ENDPOINTS", &self.endpoints().join(",")),
             file("CA", "ca.pem")
         );
-        let ops = cluster.clone() + &file("CERT", "ops.pem") + &file("KEY", "ops-key.pem");
-        let app = cluster + &file("ACCESS_TOKEN_FILE", "app.token");
+        let certificate = file("CERT", "ops.pem") + &file("KEY", "ops-key.pem");
+        let ops = cluster.clone() + &certificate + &clear("ACCESS_TOKEN_FILE");
+        let app =
+            cluster + &file("ACCESS_TOKEN_FILE", "app.token") + &clear("CERT") + &clear("KEY");
         files::write(&self.path.join("ops.env"), ops, 0o600, true)?;
         files::write(&self.path.join("app.env"), app, 0o600, true)
     }
