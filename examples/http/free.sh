@@ -1,7 +1,8 @@
 #!/bin/sh
 # Usage: free.sh RESOURCE TOKEN HOLDER
 #
-# Releases a lock that a killed job of the same caller has left behind. First make sure that this job has stopped.
+# Releases a lock that a killed job of the same caller has left behind. First make sure that this job has stopped,
+# and has not passed the lock on: see "Free a forgotten lock" in docs/failure-modes.md.
 # billing.header has the line `Authorization: Bearer TOKEN`, with the access token of the caller.
 
 lease=$(jq -n --arg resource "${1:?}" --arg token "${2:?}" --arg holder "${3:?}" '{$resource, $token, $holder}')

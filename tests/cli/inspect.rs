@@ -221,6 +221,8 @@ async fn commands_say_what_an_old_node_lacks() {
         inspected.contains("since     2023-11-14T22:13:20.000Z\n"),
         "{inspected}"
     );
+    let renewals = "renewals  2, the last at 2023-11-14T22:13:20.000Z\n";
+    assert!(inspected.contains(renewals), "{inspected}");
     for args in [
         ["list", "--contended"],
         ["list", "--older-than=1h"],

@@ -9,8 +9,8 @@ use crate::fake_cluster::assert_says;
 use crate::fencepost;
 use crate::secured_node::expect;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_ticket_moves_a_lock_to_one_other_script() {
+/// Runs each script with a new ticket `$T`, for the resource `$R` and the token `$OLD`.
+async fn expect_with_ticket(cases: &[(&str, i32, &str)]) {
     let mut cluster = Cluster::new(1).await;
     cluster.start_and_wait().await;
     let directory = tempfile::tempdir().unwrap();
@@ -20,6 +20,11 @@ async fn a_ticket_moves_a_lock_to_one_other_script() {
         export OLD T=$(fencepost detach $R $OLD --keep 10m)",
         cluster.endpoints()
     );
+    expect(directory.path(), &start, cases).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_ticket_moves_a_lock_to_one_other_script() {
     let used = "fencepost resume \"$T\" > out;";
     let cases = [
         (
@@ -44,6 +49,7 @@ async fn a_ticket_moves_a_lock_to_one_other_script() {
             "was released",
         ),
         ("fencepost resume \"${T%?}\"", 2, "not a JSON object"),
+        ("sh -c \"fencepost resume $T\"", 2, "on standard input"),
         ("fencepost release --ticket \"${T%??}x\\\"}\"", 2, "its issuer is"),
         (r#"echo "$T" | sed 's/"holder":"/&x/' | fencepost release --ticket -"#, 3, "do not match"),
         ("fencepost hold --resume \"$T\" --holder me -- true", 125, "--holder"),
@@ -64,7 +70,86 @@ async fn a_ticket_moves_a_lock_to_one_other_script() {
             "release --ticket",
         ),
     ];
-    expect(directory.path(), &start, &cases).await;
+    expect_with_ticket(&cases).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_that_cannot_start_leaves_the_ticket_valid() {
+    let refused = r#"mkdir early late; touch early/job
+        printf '#! /bin/sh -e\necho has run\n' >late/job; printf '#!/bin/sh\r\n' >windows; chmod +x late/job windows
+        for command in missing ./missing '' ./windows ./early early/job job; do
+            PATH=early:$PATH fencepost hold --resume "$T" -- "$command" || printf '%s ' $?
+        done
+        PATH=early:late:$PATH fencepost hold --resume "$T" -- job"#;
+    let cases = [
+        (refused, 0, "127 127 127 127 126 126 126 has run"),
+        (
+            r#"fencepost hold --resume "$T" -- ./windows"#,
+            127,
+            r"its interpreter /bin/sh\r",
+        ),
+        (
+            r#"env -u PATH "$(type -P fencepost)" hold --resume "$T" -- echo has run"#,
+            0,
+            "has run",
+        ),
+    ];
+    expect_with_ticket(&cases).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn detach_warns_if_the_next_acquire_would_take_the_lock_back() {
+    let script = r#"for holder in '' me; do for flag in '' --no-take-over; do
+            export FENCEPOST_HOLDER=$holder; R=$R-next
+            token=$(fencepost acquire $R $flag --ttl 10m --quiet)
+            ticket=$(fencepost detach $R $token --keep 10m 2>warning)
+            printf '%s ' $(grep -c -e --no-take-over warning)
+        done; done"#;
+    expect_with_ticket(&[(script, 0, "1 0 1 0 ")]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn inspect_shows_when_the_receiver_has_last_renewed() {
+    let script = r#"NEW=$(fencepost resume "$T" --ttl 10m --quiet)
+        fencepost inspect $R | grep -x '  renewals  0'
+        fencepost renew $R $NEW --ttl 1h
+        times=($(fencepost inspect $R | grep -o '20[^ ]*Z'))
+        test "${times[0]}" '<' "${times[1]}"
+        fencepost inspect $R | grep 'Z (.* ago)$'"#;
+    expect_with_ticket(&[(script, 0, "renewals  1, the last at 20")]).await;
+}
+
+/// Returns the code block of the manual that has this name.
+#[cfg(target_os = "linux")]
+fn example(name: &str) -> String {
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/command-line.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    let (_, rest) = page.split_once(&format!("```sh {name}\n")).unwrap();
+    rest.split_once("```").unwrap().0.to_owned()
+}
+
+#[cfg(target_os = "linux")] // macOS has no `timeout`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_worker_of_the_manual_keeps_its_lock_for_a_retry() {
+    let [sender, worker, renewal] = ["sender.sh", "worker.sh", "renew.sh"].map(example);
+    let script = format!(
+        r#"cat >worker.sh <<'END'
+{worker}END
+        printf '#!/bin/sh\ntest -e repaired\n' >rebuild; chmod +x rebuild
+        code() {{ "$@" >&2 && printf '0 ' || printf '%s ' $?; }}
+        {sender}
+        {{ {renewal} {renewal} }} >renewed
+        test $(grep -c 'now lasts 10m' renewed) = 2
+        code env FENCEPOST_ENDPOINTS={off} FENCEPOST_TIMEOUT=200ms sh worker.sh
+        code sh worker.sh
+        code fencepost hold datasets/7 -- true
+        touch repaired
+        code sh worker.sh
+        code sh worker.sh
+        code fencepost hold datasets/7 -- true"#,
+        off = unused_address()
+    );
+    expect_with_ticket(&[(&script, 0, "4 1 123 0 3 0 ")]).await;
 }
 
 #[tokio::test]

@@ -23,6 +23,9 @@ use crate::text::time::utc;
 The result includes every grant that was acknowledged before the command started. The exit code is 0 for a \
 free resource, too.
 
+A lock that has moved with a ticket keeps the name of its first holder. As long as it is renewed, a process \
+still uses it.
+
 Example:
   fencepost inspect nightly-report")]
 pub(crate) struct Args {
@@ -144,17 +147,22 @@ impl InspectedLock {
                 ),
             };
         };
-        let age = self.age(grant.granted_at_unix_ms);
+        let renewals = match grant.renewals {
+            0 => "0".to_owned(),
+            count => {
+                // Each renewal sets the expiry to its own time plus the TTL.
+                let last = grant.expires_at_unix_ms.saturating_sub(grant.ttl.as_ms());
+                format!("{count}, the last at {}", self.time_with_age(last))
+            }
+        };
         format!(
-            "{name} is held by {}.\n\n  token     {}\n  since     {}{}\n  lease     {} of {} left, unless renewed\n  \
-             renewals  {}\n  waiting   {queue}",
+            "{name} is held by {}.\n\n  token     {}\n  since     {}\n  lease     {} of {} left, unless renewed\n  \
+             renewals  {renewals}\n  waiting   {queue}",
             grant.holder,
             grant.token,
-            utc(grant.granted_at_unix_ms),
-            age.map(|age| format!(" ({age} ago)")).unwrap_or_default(),
+            self.time_with_age(grant.granted_at_unix_ms),
             duration::human(grant.remaining),
             duration::human(grant.ttl.as_duration()),
-            grant.renewals
         )
     }
 
@@ -179,6 +187,11 @@ impl InspectedLock {
         let columns = Columns::fit(align, &rows);
         let lines = rows.iter().map(|row| format!("  {}\n", columns.row(row)));
         lines.collect()
+    }
+
+    fn time_with_age(&self, unix_ms: u64) -> String {
+        let age = self.age(unix_ms).map(|age| format!(" ({age} ago)"));
+        format!("{}{}", utc(unix_ms), age.unwrap_or_default())
     }
 
     fn age(&self, unix_ms: u64) -> Option<String> {

@@ -44,6 +44,8 @@ struct Contents {
     job: Job,
     #[serde(default)]
     is_detached: bool,
+    #[serde(default)]
+    has_fixed_name: bool,
 }
 
 /// The note of a grant.
@@ -52,6 +54,8 @@ pub(crate) struct Note {
     pub(crate) holder: Holder,
     /// The grant has become a ticket.
     pub(crate) is_detached: bool,
+    /// The same `acquire` would use this name again, and so replace the grant.
+    pub(crate) has_fixed_name: bool,
     job: Job,
     directory: PrivateDir,
     name: String,
@@ -83,6 +87,7 @@ impl GrantNotes {
         cluster: ClusterId,
         holder: &Holder,
         lease: Duration,
+        has_fixed_name: bool,
     ) -> io::Result<()> {
         let (holder, job) = (holder.to_string(), Job::current());
         if job.ancestors().is_empty() {
@@ -94,6 +99,7 @@ impl GrantNotes {
             holder,
             job,
             is_detached: false,
+            has_fixed_name,
         };
         self.write_grant(cluster, &contents, lease)
     }
@@ -108,6 +114,7 @@ impl GrantNotes {
     ) -> io::Result<()> {
         let contents = Contents {
             holder: holder.to_string(),
+            has_fixed_name: earlier.as_ref().is_some_and(|note| note.has_fixed_name),
             job: earlier.map_or_else(Job::current, |note| note.job),
             is_detached: true,
         };
@@ -148,6 +155,7 @@ impl GrantNotes {
                 cluster: name.strip_prefix(&prefix)?.parse().ok()?,
                 holder: contents.holder.parse().ok()?,
                 is_detached: contents.is_detached,
+                has_fixed_name: contents.has_fixed_name,
                 job: contents.job,
                 directory,
                 name,
@@ -255,7 +263,8 @@ mod tests {
             dir.path().into(),
         ];
         let record = |places, cluster, holder: &str| {
-            notes_in(places).record_grant(ClusterId::new(cluster), &holder.parse().unwrap(), LEASE)
+            let holder = holder.parse().unwrap();
+            notes_in(places).record_grant(ClusterId::new(cluster), &holder, LEASE, false)
         };
         assert!(record(&places[..1], 1, "a").is_err());
         record(&places, 1, "a").unwrap();

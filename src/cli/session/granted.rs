@@ -12,15 +12,16 @@ use crate::output::{OutputFormat, console, exit};
 use crate::text::duration::{self, millis};
 use crate::text::shell::quote;
 
-/// Notes the holder for `renew`, `release` and `detach`. Returns whether there is a note, and warns if one `is_needed`.
-pub(crate) fn note(caller: &Caller, grant: &AcquiredGrant, ttl: Duration, is_needed: bool) -> bool {
+/// Notes the holder for `renew`, `release` and `detach`. Returns whether there is a note. Without one, it warns if the
+/// name `is_unique`, because later commands cannot derive such a name.
+pub(crate) fn note(caller: &Caller, grant: &AcquiredGrant, ttl: Duration, is_unique: bool) -> bool {
     let Some(cluster) = caller.client.cluster_id() else {
         return false;
     };
     let notes = GrantNotes::new(&grant.resource, grant.token.value());
-    let noted = notes.record_grant(cluster, &grant.holder, ttl);
+    let noted = notes.record_grant(cluster, &grant.holder, ttl, !is_unique);
     if let Err(error) = &noted
-        && is_needed
+        && is_unique
     {
         let _ = writeln!(
             console::stderr(),

@@ -14,6 +14,9 @@ use super::grant_notes::{GrantNotes, Note};
 use crate::os::job::Process;
 use crate::text::shell::quote;
 
+/// The length of the random end that the libraries give a name.
+const RANDOM_DIGITS_MIN: usize = 10;
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct HolderOptions {
     /// Name of the holder [default: user@host:pid:suffix, which stands for the calling shell].
@@ -77,6 +80,15 @@ impl HolderOptions {
         }
         format!(" --holder {}", quote(needed.as_str()))
     }
+}
+
+/// Returns whether another `acquire` is likely to use this name too. The default name of a script looks like a random one,
+/// so only the `note` of the grant tells them apart.
+pub(crate) fn is_fixed(name: &Holder, note: Option<&Note>) -> bool {
+    let looks_random = name.as_str().rsplit_once(':').is_some_and(|(_, end)| {
+        end.len() >= RANDOM_DIGITS_MIN && end.bytes().all(|byte| byte.is_ascii_hexdigit())
+    });
+    !looks_random || note.map_or_else(|| *name == shell_holder(), |note| note.has_fixed_name)
 }
 
 /// Returns whether `unique` is `given` with a random suffix. A long name is cut to fit.

@@ -21,7 +21,8 @@ pub(crate) fn read(argument: &str) -> Result<Ticket, Failure> {
     };
     text.parse::<Ticket>().map_err(|error| {
         invalid(error.to_string()).hint(
-            "In a shell, put it in quotes, as in \"$TICKET\". For a file, use `- < FILE`. In the JSON output of \
+            "In a shell, put it in quotes, as in \"$TICKET\". ssh, xargs and templates remove the quotes inside a \
+             ticket, so with these, pass it on standard input: `- < FILE`. In the JSON output of \
              `detach`, it is the field `ticket`.",
         )
     })

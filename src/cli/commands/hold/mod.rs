@@ -21,6 +21,7 @@ mod orphans;
 mod process_tag;
 mod relay;
 mod request;
+mod runnable;
 mod signals;
 mod stop_warning;
 mod supervisor;
@@ -63,7 +64,8 @@ With --slots N, up to N commands run at once. Each holds one of the resources RE
 its token fences only earlier holders of this slot.
 
 With --resume, the command runs under the lock of a ticket from `fencepost detach` or from a client library, \
-with a new token. Of all who resume one ticket, at most one runs. A refusal does not mean that the work is done.
+with a new token. Of all who resume one ticket, at most one runs. A refusal does not mean that the work is done. \
+The ticket stays valid if the command is missing or not executable, but not if the command runs and fails.
 
 If the lease cannot be renewed, the command gets SIGTERM (--grace before the lease ends) and then SIGKILL, \
 before another holder can acquire the resource. If the lease was revoked, it gets SIGKILL immediately.
@@ -92,6 +94,7 @@ Examples:
   fencepost hold accounts/3 accounts/7 --wait 1m -- ./transfer
   fencepost hold encoders --slots 3 --wait 1h -- ./encode film.mkv
   fencepost hold --resume \"$TICKET\" -- ./rebuild
+  fencepost hold --resume - -- ./rebuild < ticket   # also works through ssh
   fencepost hold db-migration --ttl 10s -- sh -c 'migrate --token \"$FENCEPOST_TOKEN\"'";
 
 const QUEUE_CLEANUP_WAIT: Duration = Duration::from_secs(1);
@@ -268,6 +271,11 @@ async fn hold(
 ) -> Result<exit::CommandResult, Failure> {
     let grace = grace(&args)?;
     check_combinations(&args)?;
+    if args.resume.is_some()
+        && let Err(failure) = runnable::check(&args.command[0])
+    {
+        return Ok(Err(failure.hint("This command has not used the ticket.")));
+    }
     signals.start_recording();
     let result = tokio::select! {
         biased;
