@@ -1,4 +1,5 @@
-//! Each leader raises the token floor to the clock before its first grant, unless the clocks differ.
+//! Each leader raises the token floor to the clock before its first grant, unless the clocks differ. It raises the floor again
+//! if the clocks of a majority jump forward.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,7 +8,8 @@ use tokio::{join, time::sleep};
 use super::{LONG, acquire, check, ms, operator::assert_refused, patient, quiet};
 use crate::{
     control::Condition::{Delayed, WrongClock},
-    script::expect,
+    scenario::Scenario,
+    script::{Script, expect},
 };
 
 const HOUR: i32 = 3_600;
@@ -85,4 +87,80 @@ fn the_first_tokens_of_a_leader_are_above_the_fastest_clock_that_agrees() {
             assert!(time_of(token) > began + ms(8_000), "{token} at {began:?}");
         }
     });
+}
+
+/// Machines that return from snapshots with memory see nothing else: the term continues, and then their clocks are corrected.
+#[test]
+fn tokens_follow_a_jump_of_all_clocks_within_the_term() {
+    check(quiet, |mut script| async move {
+        let hosts = script.start().await;
+        sleep(ms(2_000)).await;
+        let before = script.status(hosts[0]).await;
+        let _clocks = script
+            .control
+            .impose(hosts.map(|host| WrongClock(host, HOUR)));
+        let corrected = SystemTime::now() + Duration::from_secs(3_599);
+        sleep(ms(1_200)).await;
+        let token = script.node(hosts[0]).try_grant("r", 60_000).await.unwrap();
+        assert!(time_of(token) > corrected, "{token} at {corrected:?}");
+        sleep(ms(10_000)).await;
+        let after = script.status(hosts[0]).await;
+        assert_eq!(after.term, before.term);
+        assert_eq!(
+            after.last_log_index,
+            before.last_log_index + 2,
+            "one floor, and the grant"
+        );
+    });
+}
+
+#[test]
+fn tokens_follow_a_majority_whose_clocks_jump_in_turn_without_the_leader() {
+    check(quiet, |mut script| async move {
+        let [leader, one, other] = script.start().await;
+        let _first = script.control.impose([WrongClock(one, HOUR)]);
+        sleep(ms(5_000)).await;
+        let _second = script.control.impose([WrongClock(other, HOUR)]);
+        let corrected = SystemTime::now() + Duration::from_secs(3_599);
+        sleep(ms(1_200)).await;
+        let token = script.node(leader).try_grant("r", 1_000).await.unwrap();
+        assert!(time_of(token) > corrected, "{token} at {corrected:?}");
+    });
+}
+
+/// A clock that is 8 s ahead still agrees with the others.
+async fn jump_one_clock_at_a_time(mut script: Script) {
+    script.wait_for_cluster().await;
+    sleep(ms(2_000)).await;
+    let leader = script.control.leader().unwrap();
+    let before = script.status(leader).await;
+    for host in [leader, leader % 3 + 1] {
+        for seconds in [HOUR, 8, -8, -HOUR] {
+            let wrong = script.control.impose([WrongClock(host, seconds)]);
+            sleep(ms(2_500)).await;
+            drop(wrong);
+            sleep(ms(1_500)).await;
+        }
+    }
+    let after = script.status(leader).await;
+    assert_eq!(
+        (after.floor, after.last_log_index),
+        (before.floor, before.last_log_index)
+    );
+}
+
+#[test]
+fn one_jumping_clock_of_three_writes_nothing() {
+    check(quiet, jump_one_clock_at_a_time);
+}
+
+#[test]
+fn one_jumping_clock_of_five_writes_nothing() {
+    check(
+        |seed| Scenario {
+            nodes: 5,
+            ..quiet(seed)
+        },
+        jump_one_clock_at_a_time,
+    );
 }

@@ -17,7 +17,7 @@ use super::{
     cluster_contact::{CONTACT_TIMEOUT, ClusterContact, LagTracker, NotCaughtUp},
     distances::Distances,
     heartbeat_replies::{HeartbeatReplies, HeartbeatReply},
-    peer_clocks::{CallTimes, ClockComparison, PeerClocks},
+    peer_clocks::{CallTimes, ClockComparison, OwnClock, PeerClocks},
     spare_followers::{self, ReplyTimes, SPARE_LAG_MAX},
     succession::Succession,
 };
@@ -400,14 +400,11 @@ impl Liveness {
         silences.members
     }
 
-    /// Records the clock in another node's response to a call that this node sent at `sent_us`.
-    pub(in crate::raft) fn record_clock(&self, node: u64, clock_us: u64, sent_us: u64) {
-        let received_us = self.local.wall_clock_us();
-        let times = CallTimes {
-            sent_us,
-            received_us,
-        };
-        self.peer_clocks.record(node, clock_us, times, self.now());
+    /// Records the clock in another node's response to a call that this node sent at `sent`.
+    pub(in crate::raft) fn record_clock(&self, node: u64, clock_us: u64, sent: Instant) {
+        let received = self.now();
+        self.peer_clocks
+            .record(node, clock_us, CallTimes { sent, received });
     }
 
     /// Compares this node's wall clock with what `others` have reported within [`Self::contact_timeout`].
@@ -417,8 +414,12 @@ impl Liveness {
     ) -> ClockComparison {
         let now = self.now();
         let since = now.checked_sub(self.contact_timeout()).unwrap_or(now);
-        self.peer_clocks
-            .compare(self.local.node_id(), others, since)
+        let own = OwnClock {
+            node: self.local.node_id(),
+            clock_us: self.local.wall_clock_us(),
+            now,
+        };
+        self.peer_clocks.compare(own, others, since)
     }
 }
 

@@ -105,7 +105,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let rank = liveness.succession().rank_of(self.target);
         message.election_rank = rank.map(|rank| rank.number);
         message.is_outranked = rank.is_some_and(|rank| rank.is_outranked);
-        let sent_us = self.network.local.wall_clock_us();
+        let sent = self.network.local.now().into_std();
         let round = liveness.round();
         let call = client.heartbeat(message);
         let reply = self
@@ -115,7 +115,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 call,
             )
             .await?;
-        liveness.record_clock(self.target, reply.clock_us, sent_us);
+        liveness.record_clock(self.target, reply.clock_us, sent);
         let heard = HeartbeatReply::new(request.vote.leader_id.term, round, &reply);
         let result = self.decode_append_reply(reply, convert::last_index(&request))?;
         if !matches!(result, Err(AppendError::HigherVote(_))) {

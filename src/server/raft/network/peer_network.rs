@@ -250,13 +250,13 @@ impl PeerNetwork {
             transfer: request.leadership_transfer_from.is_some(),
         };
         let mut client = self.client(Traffic::Control)?;
-        let sent_us = self.network.local.wall_clock_us();
+        let sent = self.network.local.now().into_std();
         let reply = self
             .call(RPCTypes::Vote, limit, client.vote(message))
             .await?;
         self.network
             .liveness
-            .record_clock(self.target, reply.clock_us, sent_us);
+            .record_clock(self.target, reply.clock_us, sent);
         let vote = self.decode_vote(reply.ballot)?;
         let last = reply.last.map(convert::decode_log_id);
         Ok(VoteResponse::new(vote, last, reply.granted))

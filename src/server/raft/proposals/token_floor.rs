@@ -7,6 +7,10 @@
 //! The leader's clock must agree with those of a majority. Otherwise the first leader of a new cluster issues no tokens.
 //! Later leaders keep the present floor: it is correct unless the disks were lost or replaced.
 //!
+//! A leader that returns from a snapshot of its machine's memory continues its term, and would repeat the tokens that it issued
+//! after the snapshot. The only sign is that the clocks jump forward when they are corrected. So the leader raises the floor
+//! again after a jump of a majority. It does not raise the floor periodically, which would write to the log of an idle cluster.
+//!
 //! If all clocks were once ahead, the tokens stay ahead, and a new cluster would start below them. The leader warns of that.
 
 use std::{
@@ -37,6 +41,10 @@ const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How often it compares them later.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The clocks have jumped if they advance by more than this between two comparisons. A pause of the leader counts too, because
+/// a hypervisor may also advance the monotonic clock after a revert.
+const STEP_MAX: Duration = Duration::from_secs(3);
 
 /// How long the leader waits for the commit of the floor before it compares the clocks again.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -111,9 +119,10 @@ impl FloorTask {
         let (local, floor) = (&self.local, &self.gate);
         let wait_until = local.now() + CLOCK_WAIT_HEARTBEATS * local.timing().heartbeat;
         let mut is_raised = false;
+        let mut majority_time = None;
         let mut next_warning = local.now().into_std();
         loop {
-            let clocks = self.compare_clocks();
+            let (clocks, compared_at) = (self.compare_clocks(), local.now());
             // Without replies from a majority, this leader could not commit a token anyway.
             let has_waited =
                 local.now() >= wait_until && (is_raised || clocks.has_majority_reported());
@@ -125,7 +134,7 @@ impl FloorTask {
             if agrees {
                 floor.set_clock(false, None);
                 if !is_raised {
-                    is_raised = self.raise(term, &clocks).await;
+                    is_raised = self.raise_first(term, &clocks).await;
                 }
                 self.warn_if_ahead(&mut next_warning);
             } else if has_waited {
@@ -133,6 +142,10 @@ impl FloorTask {
                 if !is_first {
                     floor.open(term);
                 }
+            }
+            if floor.term() == term {
+                self.follow_majority(term, &clocks, compared_at, &mut majority_time)
+                    .await;
             }
             let is_settled = has_waited && (is_raised || !agrees);
             tokio::time::sleep(if is_settled {
@@ -201,21 +214,70 @@ impl FloorTask {
         !has_tokens.unwrap_or(false)
     }
 
-    /// Raises the floor to this node's clock. Returns whether that is in the log.
-    async fn raise(&self, term: u64, clocks: &ClockComparison) -> bool {
-        let local = &self.local;
+    /// Raises the floor for the first time in this term. Returns whether that is in the log.
+    async fn raise_first(&self, term: u64, clocks: &ClockComparison) -> bool {
         // An earlier leader may have used a clock that is ahead of this one, within the difference that is allowed.
-        let above = (local.wall_clock_us() + clocks.most_ahead_us()).min(FLOOR_MAX);
+        let above = clocks.latest_agreeing_us();
+        match self.raise(term, above).await {
+            RaiseOutcome::Committed if clocks.is_alone() => tracing::info!(
+                term,
+                above,
+                "new tokens start at this node's clock, which no other node confirms"
+            ),
+            RaiseOutcome::Committed => {
+                tracing::info!(term, above, "new tokens start at this leader's clock")
+            }
+            RaiseOutcome::Unknown => return self.gate.term() == term,
+            RaiseOutcome::Refused => return false,
+        }
+        true
+    }
+
+    /// Raises the floor again if the clocks of a majority have jumped since they showed `last`, a time since 1970. It
+    /// updates `last` only after the commit, so the next comparison repeats a raise that has failed.
+    async fn follow_majority(
+        &self,
+        term: u64,
+        clocks: &ClockComparison,
+        compared_at: tokio::time::Instant,
+        last: &mut Option<Duration>,
+    ) {
+        let majority = clocks.majority();
+        let first_us = majority.map_or(clocks.latest_agreeing_us(), |it| it.earliest_us);
+        let last = last.get_or_insert(Duration::from_micros(first_us));
+        let Some(majority) = majority else {
+            return;
+        };
+        let now = Duration::from_micros(majority.earliest_us);
+        let step = now.saturating_sub(*last);
+        if step > STEP_MAX {
+            if self.raise(term, majority.latest_us).await != RaiseOutcome::Committed {
+                return;
+            }
+            tracing::warn!(
+                term,
+                above = majority.latest_us,
+                step_s = step.as_secs(),
+                "the clocks have jumped forward, or this leader was paused, so new tokens start at the clock again. If the \
+                 machines were reverted, see \"Snapshots of machines\" in docs/failure-modes.md"
+            );
+        }
+        // A slow commit of the floor must not look like another jump.
+        *last = now + (self.local.now() - compared_at).min(COMMIT_TIMEOUT);
+    }
+
+    async fn raise(&self, term: u64, clock_us: u64) -> RaiseOutcome {
+        let above = clock_us.min(FLOOR_MAX);
         let command = Command::RaiseFloor(RaiseFloor {
             above,
             stamped_at_us: above,
         });
         let permit = self.proposer.permit_for_floor();
         let (Ok(proposal), Some(permit)) = (encode_proposal(&command), permit) else {
-            return false;
+            return RaiseOutcome::Refused;
         };
         loop {
-            let deadline = local.now() + COMMIT_TIMEOUT;
+            let deadline = self.local.now() + COMMIT_TIMEOUT;
             let submitted = self
                 .proposer
                 .submit(proposal.clone(), permit.clone(), term, deadline);
@@ -225,24 +287,18 @@ impl FloorTask {
                 {
                     tokio::time::sleep(QUORUM_POLL_INTERVAL).await;
                 }
-                Ok(Ok(_)) if clocks.is_alone() => {
-                    tracing::info!(
-                        term,
-                        above,
-                        "new tokens start at this node's clock, which no other node confirms"
-                    );
-                    return true;
-                }
-                Ok(Ok(_)) => {
-                    tracing::info!(term, above, "new tokens start at this leader's clock");
-                    return true;
-                }
-                // It may be in the log, and is committed later.
-                Err(ProposeError::Unknown { .. }) => {
-                    return self.gate.term() == term;
-                }
-                Ok(Err(_)) | Err(_) => return false,
+                Ok(Ok(_)) => return RaiseOutcome::Committed,
+                Err(ProposeError::Unknown { .. }) => return RaiseOutcome::Unknown,
+                Ok(Err(_)) | Err(_) => return RaiseOutcome::Refused,
             }
         }
     }
+}
+
+#[derive(PartialEq, Eq)]
+enum RaiseOutcome {
+    Committed,
+    /// The floor may be in the log, and is then committed later.
+    Unknown,
+    Refused,
 }
