@@ -22,6 +22,28 @@ groups:
           summary: "Cluster {{ $labels.fencepost_cluster }} has no quorum, or Prometheus reaches too few of its nodes."
           runbook_url: docs/monitoring.md#fencepostunavailable
 
+      - alert: FencepostSplitBrain
+        expr: |
+          count by (fencepost_cluster) (group by (fencepost_cluster, id) (fencepost_cluster_info)) > 1
+          or max by (fencepost_cluster) (fencepost_foreign_member_addresses) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Two clusters run as {{ $labels.fencepost_cluster }}, and may grant the same locks."
+          runbook_url: docs/monitoring.md#fencepostsplitbrain
+
+      # An id that is less than an hour old follows another one, even after an outage of up to a day.
+      - alert: FencepostClusterReplaced
+        expr: |
+          group by (fencepost_cluster) (
+            fencepost_cluster_info unless on (fencepost_cluster, id) last_over_time(fencepost_cluster_info[1d] offset 1h)
+          )
+          and count by (fencepost_cluster) (group by (fencepost_cluster, id) (last_over_time(fencepost_cluster_info[1d]))) > 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.fencepost_cluster }} was formed anew, and has lost its locks."
+          runbook_url: docs/monitoring.md#fencepostclusterreplaced
+
       - alert: FencepostNoFailureToSpare
         expr: |
           fencepost_cluster:ready_voters:count <= floor(fencepost_cluster:voters:max / 2) + 1

@@ -49,6 +49,43 @@ tests:
           - {labels: '{fencepost_cluster="c"}', value: 1}
           - {labels: '{fencepost_cluster="e"}', value: 1}
 
+  - name: FencepostSplitBrain
+    # The nodes of cluster a disagree, a name of b leads to another cluster, and c works.
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_cluster_info{id="1",fencepost_cluster="a",instance="a1"}', values: 1x9}
+      - {series: 'fencepost_cluster_info{id="2",fencepost_cluster="a",instance="a2"}', values: 1x9}
+      - {series: 'fencepost_cluster_info{id="3",fencepost_cluster="c",instance="c1"}', values: 1x9}
+      - {series: 'fencepost_cluster_info{id="3",fencepost_cluster="c",instance="c2"}', values: 1x9}
+      - {series: 'fencepost_foreign_member_addresses{fencepost_cluster="b",instance="b1"}', values: 3x9}
+      - {series: 'fencepost_foreign_member_addresses{fencepost_cluster="c",instance="c1"}', values: 0x9}
+    alert_rule_test:
+      - {alertname: FencepostSplitBrain, eval_time: 0m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostSplitBrain",alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+          - {labels: '{fencepost_cluster="b"}', value: 1}
+
+  - name: FencepostClusterReplaced
+    # After an outage of 90 minutes, cluster a returns with another id, and b with its own. Cluster c is installed then.
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_cluster_info{id="1",fencepost_cluster="a",instance="a1"}', values: 1x9 stale}
+      - {series: 'fencepost_cluster_info{id="2",fencepost_cluster="a",instance="a1"}', values: _x100 1x70}
+      - {series: 'fencepost_cluster_info{id="3",fencepost_cluster="b",instance="b1"}', values: 1x9 stale}
+      - {series: 'fencepost_cluster_info{id="3",fencepost_cluster="b",instance="b2"}', values: _x100 1x70}
+      - {series: 'fencepost_cluster_info{id="4",fencepost_cluster="c",instance="c1"}', values: _x100 1x70}
+    alert_rule_test:
+      - {alertname: FencepostClusterReplaced, eval_time: 99m, exp_alerts: []}
+      - {alertname: FencepostClusterReplaced, eval_time: 165m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostClusterReplaced",alertstate="firing"})
+        eval_time: 101m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+
   - name: FencepostNoFailureToSpare
     # Cluster a has two voters of three and a learner, b four of five, c is a single node, and d has two voters in all.
     interval: 1m

@@ -20,7 +20,7 @@ use crate::{
     port::ConnectionLimit,
     raft::{RaftNode, Role},
     store::SharedStore,
-    telemetry::{self, Metrics, ProbeHandler, Sample, SampleValue, sampled},
+    telemetry::{self, ConfiguredSample, Metrics, ProbeHandler, Sample, SampleValue, sampled},
 };
 
 /// Interval between checks of the readiness.
@@ -117,6 +117,10 @@ impl HealthMonitor {
             (sampled::PURGED_INDEX, status.purged_index),
             (sampled::ELECTIONS, raft.elections),
             (sampled::READY, u64::from(self.check_ready().is_ok())),
+            (
+                sampled::FOREIGN_ADDRESSES,
+                number(self.raft.foreign_addresses()),
+            ),
             (sampled::CLOCK_WRONG, u64::from(self.raft.is_clock_wrong())),
             (sampled::FLOOR_AHEAD, self.raft.floor_ahead().as_secs()),
             (sampled::LIVE_LEASES, status.live_leases),
@@ -247,6 +251,16 @@ impl ProbeHandler for HealthMonitor {
     fn metrics(&self) -> String {
         let mut configured = self.api.caller_samples();
         configured.extend(self.lock_ages.samples(self.raft.state()));
+        configured.extend(
+            self.store
+                .identity()
+                .binding()
+                .map(|binding| ConfiguredSample {
+                    metric: sampled::CLUSTER_INFO,
+                    label: binding.cluster.to_string(),
+                    value: SampleValue::Whole(1),
+                }),
+        );
         self.metrics
             .encode_with_configured(self.samples(), configured)
     }

@@ -7,6 +7,7 @@
 mod descriptors;
 mod disk_warnings;
 mod error;
+mod forming;
 mod health_monitor;
 mod listeners;
 mod lock_ages;
@@ -131,6 +132,8 @@ impl Node {
                 replace,
                 forming,
                 avoids_leading: config.avoids_leading(),
+                data_dir: forming::real_data_dir(&config),
+                rebuild_step: forming::rebuild_step(&config),
             };
             Self::start_all(&config, ports, options).await
         })

@@ -2,11 +2,10 @@
 
 use std::{future::Future, pin::pin};
 
-use super::{Addresses, Listeners, Node, NodeError, Ports, descriptors};
+use super::{Addresses, Listeners, Node, NodeError, Ports, descriptors, forming};
 use crate::{
     config::{ClusterSetup, Config},
-    raft::{Forming, Restart},
-    store,
+    raft::Restart,
 };
 
 /// Runs a node until `shutdown` completes or the node fails. Calls `started` with the bound
@@ -40,7 +39,7 @@ pub(crate) async fn run_on(
         None => error,
     };
     let mut config = config.clone();
-    let node = Node::start_with(&config, ports, replace.clone(), forming(&config)).await;
+    let node = Node::start_with(&config, ports, replace.clone(), forming::mode(&config)).await;
     let mut node = node.map_err(advise)?;
     let addresses = node.addresses();
     started(&addresses);
@@ -60,9 +59,7 @@ pub(crate) async fn run_on(
         };
         node.close().await;
         let restart = ended.map_err(advise)?;
-        if config.has_forming_permit() && restart.join.is_some() {
-            end_forming_permit(&mut config).await?;
-        }
+        forming::recheck_permit(&mut config);
         tracing::info!(
             node_id = restart.node_id,
             joins = restart.join.is_some(),
@@ -70,29 +67,8 @@ pub(crate) async fn run_on(
         );
         let config = restart_config(&config, &addresses, restart);
         let ports = Ports::bind(&config).await?;
-        node = Node::start_with(&config, ports, replace.clone(), forming(&config)).await?;
+        node = Node::start_with(&config, ports, replace.clone(), forming::mode(&config)).await?;
     }
-}
-
-fn forming(config: &Config) -> Forming {
-    match config.has_forming_permit() {
-        true => Forming::Permitted {
-            is_automatic: store::is_permit_automatic(&config.data_dir),
-        },
-        false => Forming::Guarded,
-    }
-}
-
-/// Restores the setting `join`, for this process and for later ones.
-async fn end_forming_permit(config: &mut Config) -> Result<(), NodeError> {
-    config.cluster_setup = ClusterSetup::Join(config.cluster_setup.peers().clone());
-    let dir = config.data_dir.clone();
-    match crate::blocking::spawn(move || store::remove_forming_permit(&dir)).await {
-        Ok(removed) => removed?,
-        Err(panic) => std::panic::resume_unwind(panic.into_panic()),
-    }
-    tracing::info!("this node has seen a cluster, and may no longer form one");
-    Ok(())
 }
 
 /// Only a node that started blank restarts, so `config` has the initial members. With `join`, it keeps that setting.

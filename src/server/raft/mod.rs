@@ -96,7 +96,7 @@ pub use network::open_calls::ReportOpenCallsError;
 pub use node::RaftNode;
 pub use proposals::proposer::AppliedCommand;
 
-pub(crate) use base::config::{Forming, NodeOptions, ReplaceSettings};
+pub(crate) use base::config::{Forming, NodeOptions, REBUILD_BY_HAND, ReplaceSettings};
 pub(crate) use bootstrap::blank_node::Restart;
 pub(crate) use disk::STUCK_AFTER;
 pub(crate) use members::replacement::Replacement;

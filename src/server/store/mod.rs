@@ -36,6 +36,7 @@ mod engine_snapshots;
 mod entry;
 mod error;
 mod files;
+mod forming;
 mod identity;
 mod journal;
 mod memory;
@@ -67,6 +68,10 @@ pub use error::{
     AddNodeHelp, Damage, NewestDirectoryHelp, OpenError, ReplaceNodeHelp, StoreError,
     StoreErrorKind,
 };
+pub use forming::{AUTOMATIC_PERMIT, FORMING_PERMIT};
+pub(crate) use forming::{
+    SEEN_CLUSTER, is_permit_automatic, mark_cluster_seen, remove_forming_permit,
+};
 pub use identity::{
     BindingError, ClusterBinding, ClusterId, ClusterKey, Founder, Identity, IdentityState,
     InstanceId,
@@ -75,8 +80,7 @@ pub use identity::{
 #[doc(hidden)]
 pub use memory::SimulatedDisk;
 pub use memory::{MemoryDisk, MemoryStore};
-pub use open::{AUTOMATIC_PERMIT, FORMING_PERMIT, Options, RecoveredState};
-pub(crate) use open::{is_permit_automatic, remove_forming_permit};
+pub use open::{Options, RecoveredState};
 pub(crate) use renumber::peek_identity;
 // Public only for the tests that cut the power during a replacement.
 #[doc(hidden)]

@@ -22,7 +22,7 @@ use super::scan::{self, DatabaseContents};
 use super::shared::Database;
 use super::trees::{self, MetaRecord, Owner, Trees};
 use super::watermark::{self, DurableState, Watermark, WatermarkError};
-use super::{engine_snapshots, files, panics};
+use super::{FORMING_PERMIT, engine_snapshots, files, panics};
 
 /// Options for opening a data directory.
 #[derive(Clone)]
@@ -437,30 +437,6 @@ fn first_flush(flush: impl FnOnce() -> sled::Result<()>) -> Result<(), OpenError
         Ok(Err(error)) => Err(failed(format!("the first flush failed: {error}"))),
         Err(message) => Err(failed(format!("the first flush failed: {message}"))),
     }
-}
-
-/// A file with this name in a blank data directory permits the node to form a cluster despite the setting `join`.
-///
-/// The node deletes it once it has seen a cluster, and a missing volume does not have it.
-pub const FORMING_PERMIT: &str = "MAY-FORM";
-
-/// The contents of a [`FORMING_PERMIT`] that no operator has asked for. The node also deletes such a one if another initial
-/// member only joins: that one has seen a cluster, or was a member.
-pub const AUTOMATIC_PERMIT: &str = "first installation\n";
-
-pub(crate) fn is_permit_automatic(dir: &Path) -> bool {
-    let text = input_file::read_text(&dir.join(FORMING_PERMIT), SMALL_FILE_BYTES_MAX);
-    text.is_ok_and(|text| text == AUTOMATIC_PERMIT)
-}
-
-/// Deletes [`FORMING_PERMIT`] durably, if it exists.
-pub(crate) fn remove_forming_permit(dir: &Path) -> Result<(), OpenError> {
-    let path = dir.join(FORMING_PERMIT);
-    let removed = match std::fs::remove_file(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        removed => removed.and_then(|()| files::sync_dir(dir)),
-    };
-    removed.map_err(|error| OpenError::io("delete", path, error))
 }
 
 pub(super) fn write_identity(dir: &Path, identity: &Identity) -> io::Result<()> {

@@ -26,7 +26,7 @@ pub struct Sample {
     pub value: SampleValue,
 }
 
-/// The value of a metric for a label that the operator has configured, such as a caller of the access file.
+/// The value of a metric for a label that is known only at run time, such as a caller of the access file.
 #[derive(Clone, Debug)]
 pub(crate) struct ConfiguredSample {
     pub(crate) metric: &'static str,

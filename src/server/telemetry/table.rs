@@ -165,6 +165,10 @@ metrics! {
             "How often the term of this node increased. Each increase is an election by some node, won or lost.";
         READY: Gauge = "fencepost_ready",
             "1 if /readyz returns 200, otherwise 0.";
+        CLUSTER_INFO: Gauge = "fencepost_cluster_info" by ["id"],
+            "Always 1. The label is the id of this node's cluster. A node without a cluster has no series.";
+        FOREIGN_ADDRESSES: Gauge = "fencepost_foreign_member_addresses",
+            "Peer addresses of members at which a new connection reaches a node of another cluster.";
         CLOCK_WRONG: Gauge = "fencepost_clock_wrong",
             "1 if this node is the leader, and its clock differs by more than 10 seconds from those of a \
              majority.";

@@ -279,9 +279,22 @@ async fn two_blank_nodes_beside_one_survivor_change_nothing() {
         assert_eq!(cluster.members(node).await, Some((vec![], vec![])));
     }
 
-    // "Lost disks": once the survivor is blank as well, the others are founders again without a restart.
+    // The other two have seen the cluster, and remember it across a restart.
     cluster.lose_volume(survivor);
-    cluster.start(survivor);
+    for _ in 0..2 {
+        cluster.start_all();
+        for node in [first, second] {
+            wait_until_not_ready(&cluster, node, "because it has seen one").await;
+        }
+        wait_until_not_ready(&cluster, survivor, "move all their data directories").await;
+        cluster.kill_all();
+    }
+
+    // "Lost disks"
+    for node in 1..=3 {
+        std::fs::remove_dir_all(cluster.layout.data_dir(node)).unwrap();
+    }
+    cluster.start_all();
     assert_eq!(cluster.wait_until_all_vote().await, [1, 2, 3]);
     assert!(cluster.wait_for_grant(first, "r").await > before);
 }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use fencepost_proto::v1::Role;
 use fencepost_testing::{
-    nodes::Cluster,
+    nodes::{Cluster, pages},
     waiting::{TIMEOUT, eventually, wait_until},
 };
 
-use crate::{lost_volumes::wait_until_not_ready, startup_errors::with_flag};
+use crate::{fixture::IDENTITY, lost_volumes::wait_until_not_ready, startup_errors::with_flag};
 
 /// Longer than a single node listens for members, with the default timing.
 const PAST_LISTENING: Duration = Duration::from_millis(1_500);
@@ -66,10 +66,13 @@ async fn the_emptied_leader_of_a_grown_cluster_forms_none_and_warns_until_its_se
     let volume = cluster.lose_volume(1);
     cluster.start(1);
     wait_until_not_ready(&cluster, 1, FORMS_NONE).await;
-    // The cluster still exists when its calls pause.
+    // The cluster still exists when its calls pause, and when this node restarts.
     for node in [2, 3] {
         cluster.process(node).pause();
     }
+    cluster.kill(1);
+    cluster.start(1);
+    wait_until_not_ready(&cluster, 1, FORMS_NONE).await;
     assert_stays_blank(&cluster, 1).await;
     for node in [2, 3] {
         cluster.process(node).resume();
@@ -139,6 +142,51 @@ async fn a_second_cluster_that_formed_while_the_first_was_down_is_reported() {
         cluster.start_with(node, &cluster.joining_node_args(node));
     }
     wait_for_log(&cluster, 1, "both clusters may grant the same lock").await;
+
+    let metrics = async |node| {
+        pages::get(cluster.layout.http_address(node), "/metrics")
+            .await
+            .unwrap()
+            .1
+    };
+    eventually("the first cluster notices", 2 * TIMEOUT, async || {
+        metrics(2)
+            .await
+            .find("fencepost_foreign_member_addresses 1")
+    })
+    .await;
+    wait_for_log(&cluster, 2, "leads to another cluster").await;
+    assert!(
+        metrics(1)
+            .await
+            .contains("fencepost_foreign_member_addresses 0")
+    );
+    for node in [1, 2] {
+        let id = cluster
+            .status(node)
+            .await
+            .unwrap()
+            .header
+            .unwrap()
+            .cluster_id;
+        let series = format!("fencepost_cluster_info{{id=\"{id}\"}} 1");
+        assert!(metrics(node).await.contains(&series));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_a_fixed_id_remembers_the_cluster_that_has_refused_it() {
+    let mut cluster = Cluster::new(3).await;
+    cluster.start_and_grant().await;
+    cluster.wait_until_caught_up().await;
+    cluster.lose_volume(3);
+    cluster.start(3);
+    assert_eq!(cluster.wait_for_exit(3).await, IDENTITY);
+    cluster.lose_volume(1);
+    cluster.lose_volume(2);
+    cluster.start_all();
+    wait_until_not_ready(&cluster, 3, FORMS_NONE).await;
+    wait_until_not_ready(&cluster, 1, "or has seen a cluster").await;
 }
 
 fn start_with_join(cluster: &mut Cluster, node: u64) {

@@ -69,7 +69,15 @@ pub(crate) struct NodeOptions {
     pub(crate) forming: Forming,
     /// This node leads only while no other one can.
     pub(crate) avoids_leading: bool,
+    /// Where the node records that it has seen a cluster. `None` if it has no real directory.
+    pub(crate) data_dir: Option<std::path::PathBuf>,
+    /// How an operator forms a new cluster on this kind of deployment, as the end of a sentence.
+    pub(crate) rebuild_step: &'static str,
 }
+
+/// The `rebuild_step` of a node whose settings an operator has written.
+pub(crate) const REBUILD_BY_HAND: &str =
+    "stop all nodes, move all their data directories away, and start them without `join`";
 
 /// How careful a blank node is before it forms a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,8 +87,9 @@ pub(crate) enum Forming {
     /// For a node that runs as a process, whose volume may be missing. It warns when it forms a cluster. If it is the
     /// only initial member, it first listens for the members of an existing one.
     Guarded,
-    /// Like `Guarded`, for a node with the setting `join` and the file that permits forming all the same. Once it has seen a
-    /// cluster, it starts again as a node that only joins.
+    /// For a node whose data directory records that it has seen a cluster. It only joins.
+    Forbidden,
+    /// Like `Guarded`, for a node with the setting `join` and the file that permits forming all the same.
     Permitted {
         /// No operator has asked for a new cluster. So a node that only joins is a sign of an earlier one, too.
         is_automatic: bool,

@@ -11,7 +11,7 @@ use crate::raft::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Restart {
     pub(crate) node_id: u64,
-    /// The members of the cluster to join; `None` to form one.
+    /// The members of the cluster to join; `None` to return to the settings.
     pub(crate) join: Option<BTreeMap<u64, String>>,
 }
 
@@ -47,7 +47,7 @@ impl Bootstrapper {
     }
 
     /// Asks for a restart, and never returns.
-    pub(super) async fn restart_as(&self, restart: Restart) {
+    async fn restart_as(&self, restart: Restart) {
         self.restart.send_replace(Some(restart));
         std::future::pending().await
     }
@@ -61,7 +61,8 @@ fn newest_list<'a>(local: &LocalNode, replies: &'a PeerReplies) -> Option<&'a Me
     lists.max_by_key(|list| (predecessor(local, list).is_some(), list.highest_node_id))
 }
 
-fn predecessor(local: &LocalNode, list: &MemberList) -> Option<u64> {
+/// The member at this node's address.
+pub(super) fn predecessor(local: &LocalNode, list: &MemberList) -> Option<u64> {
     let mut members = list.members.iter();
     let (id, _) = members.find(|(_, address)| **address == local.config().peer_address)?;
     Some(*id)

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::errors::{InitializeError, RaftError};
 
 use super::{
-    Bootstrapper, Restart,
+    Bootstrapper,
     replies::{PeerReplies, ROUND_INTERVAL, all_blank, describe_missing, has_other_instance_here},
 };
 use crate::{
@@ -34,13 +34,14 @@ impl Bootstrapper {
         let mut last_logged = String::new();
         while local.cluster().is_none() {
             let replies = self.hello_all(list.nodes()).await;
-            if self.loses_permit(&replies) {
-                self.give_up_permit(list).await;
-                break;
-            }
+            self.remember_cluster(&replies).await?;
             match local.replace() {
                 Some(settings) => drop(self.follow_cluster(settings, &replies).await),
+                None if local.forming().has_permit() => {}
                 None => check_not_wiped(local, &replies)?,
+            }
+            if local.has_seen_cluster() {
+                return self.wait_to_join().await;
             }
             // Retry after a wrong setting as after a missing node. It may be another node's, and the nodes with
             // the right settings must not need a restart when it is corrected.
@@ -81,33 +82,6 @@ impl Bootstrapper {
         self.initialize_raft().await
     }
 
-    /// Whether this node has a permit to form, and a sign that its cluster exists or has existed.
-    fn loses_permit(&self, replies: &PeerReplies) -> bool {
-        let Forming::Permitted { is_automatic } = self.local.forming() else {
-            return false;
-        };
-        let issuer = self.local.config().issuer.as_str();
-        let mut peers = replies.values().flatten().filter(|it| it.issuer == issuer);
-        // A node that cannot call the members may still get their calls.
-        self.participation.first_caller().is_some()
-            || peers
-                .any(|peer| peer.cluster.is_some() || (is_automatic && peer.founders.is_empty()))
-    }
-
-    /// Asks for a restart as a node that only joins. Otherwise, machines that lose their disks one after the other would
-    /// form a second cluster. It returns only if this node belongs to the cluster by then, which also ends the permit.
-    async fn give_up_permit(&self, list: &InitialMembers) {
-        // If the cluster has just been created with this node, its first call is on the way.
-        tokio::time::sleep(ROUND_INTERVAL).await;
-        if self.local.cluster().is_none() {
-            self.restart_as(Restart {
-                node_id: self.local.node_id(),
-                join: Some(list.nodes().clone()),
-            })
-            .await;
-        }
-    }
-
     /// Creates the cluster by storing its id and initial members. [`Self::initialize_raft`] does the rest.
     async fn create_cluster(
         &self,
@@ -137,7 +111,7 @@ impl Bootstrapper {
             Forming::Immediate => {
                 tracing::info!(%cluster, nodes = %list, "creating the cluster")
             }
-            Forming::Guarded | Forming::Permitted { .. } => tracing::warn!(
+            Forming::Guarded | Forming::Forbidden | Forming::Permitted { .. } => tracing::warn!(
                 %cluster,
                 nodes = %list,
                 "creating a new cluster, because all data directories are empty. If there was one before, its locks are \
@@ -250,7 +224,7 @@ fn find_misconfiguration(
         }
         match (peer.cluster, peer.standing) {
             (None, _) if peer.founders == *list.nodes() => None,
-            (None, _) => Some(describe_difference(local.node_id(), list, *id, &peer.founders)),
+            (None, _) => Some(describe_difference(local, list, *id, &peer.founders)),
             // The leader of that cluster will call this node.
             (Some(_), Standing::Unspecified | Standing::Member) => None,
             (Some(cluster), Standing::Stranger | Standing::Replaced | Standing::Removed) => {
@@ -282,16 +256,16 @@ fn check_not_wiped(local: &LocalNode, replies: &PeerReplies) -> Result<(), Strin
 }
 
 fn describe_difference(
-    own: u64,
+    local: &LocalNode,
     list: &InitialMembers,
     id: u64,
     theirs: &BTreeMap<u64, String>,
 ) -> String {
+    let (own, rebuild) = (local.node_id(), local.rebuild_step());
     if theirs.is_empty() {
         return format!(
             "node {id}: it was started with --join or has seen a cluster, but node {own} has it among the initial members, \
-             {list}. If a cluster exists, mount the volumes of the nodes. If it is new or its disks are lost, start node \
-             {id} with the same list and without --join, or with `fencepost cluster install --new-cluster`"
+             {list}. If a cluster exists, mount the volumes of the nodes. If it is new or its disks are lost, {rebuild}"
         );
     }
     format!(

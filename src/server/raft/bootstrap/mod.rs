@@ -10,9 +10,10 @@
 //!    replace the member at its address (`blank_node`).
 //!
 //! No node creates a cluster unless all other initial members have answered that they are blank. A node that is the only
-//! initial member has no one to ask (see `sole_founder`). If all volumes are missing, all nodes are blank, and only the
-//! setting `join` keeps them from forming a new cluster. A file in the data directory lifts this setting for a new
-//! cluster, but only until the node has seen one.
+//! initial member has no one to ask (see `sole_founder`). A node that has seen a cluster forms no other (`seen_cluster`).
+//! If all volumes are missing at once, no node has seen one, and only the setting `join` keeps them from forming a new
+//! cluster. A file in the data directory lifts this setting for a first installation. If a second cluster forms all the
+//! same, the members of the first one report it (`other_clusters`).
 //!
 //! A node does not exit because of a wrong setting. It cannot know which node has the wrong one, and the others continue
 //! once it is corrected. Meanwhile, `RaftNode::why_no_part` says what it waits for.
@@ -22,11 +23,13 @@
 pub(super) mod blank_node;
 mod form;
 mod join;
+mod other_clusters;
 mod rejoin;
 mod replies;
+mod seen_cluster;
 mod sole_founder;
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicUsize};
 
 use tokio::sync::watch;
 
@@ -54,6 +57,7 @@ pub(super) struct Bootstrapper {
     applied_membership: watch::Receiver<Arc<AppliedMembership>>,
     shutdown_reason: ShutdownReason,
     restart: watch::Sender<Option<Restart>>,
+    foreign_addresses: AtomicUsize,
 }
 
 impl Bootstrapper {
@@ -78,6 +82,7 @@ impl Bootstrapper {
             applied_membership,
             shutdown_reason,
             restart: watch::Sender::default(),
+            foreign_addresses: AtomicUsize::new(0),
         };
         if bootstrapper.local.cluster().is_none() {
             bootstrapper.report_waiting_for("the first responses of the other nodes");
@@ -86,7 +91,11 @@ impl Bootstrapper {
     }
 
     pub(super) async fn run(self: Arc<Self>) {
-        tokio::join!(self.enter_cluster(), self.warn_while_unsafe());
+        tokio::join!(
+            self.enter_cluster(),
+            self.warn_while_unsafe(),
+            self.look_for_other_clusters()
+        );
     }
 
     /// Forms, joins or rejoins a cluster. Shuts the node down if it no longer belongs to its cluster.

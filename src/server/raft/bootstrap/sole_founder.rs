@@ -33,11 +33,10 @@ fn listen_time(timing: Timing, peer_address: &str) -> Duration {
 }
 
 impl Bootstrapper {
-    /// Returns when this node may form a cluster, or has a permit to lose. Otherwise it never returns if a member of a cluster
-    /// has called: that cluster still exists when its calls pause.
+    /// Returns when a member of a cluster has called, or has had enough time for that.
     pub(super) async fn listen_for_members(&self) {
         let local = &self.local;
-        if local.forming() == Forming::Immediate
+        if matches!(local.forming(), Forming::Immediate | Forming::Forbidden)
             || !local.is_sole_founder()
             || local.cluster().is_some()
         {
@@ -50,33 +49,14 @@ impl Bootstrapper {
         )));
         // The sum of the pauses, and not the clock: a process that is stopped hears nothing.
         let mut listened = Duration::ZERO;
-        let caller = loop {
-            if let Some(caller) = self.participation.first_caller() {
-                break caller;
-            }
+        while self.participation.first_caller().is_none() {
             let is_connected = self.port.connection_counts().open > 0;
             if listened >= time + HANDSHAKE_TIME_MAX || (listened >= time && !is_connected) {
                 return;
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
             listened += CHECK_INTERVAL;
-        };
-        if local.forming().has_permit() {
-            // `form_or_join` gives up the permit.
-            return;
         }
-        let why = format!(
-            "this node forms no cluster: its data directory is empty, and node {} of cluster {} has called its peer address \
-             {}. If it is a member, start it with its data directory. If that is lost, list all members in `peers` \
-             (docs/repairing-a-cluster.md, \"At the same address\"). To form a new cluster, stop the caller or choose \
-             another address, and restart this node",
-            caller.node_id,
-            caller.cluster,
-            local.config().peer_address
-        );
-        tracing::error!("{why}");
-        self.participation.set_why_no_part(Some(why));
-        std::future::pending().await
     }
 
     /// Warns while this node has other members, and would form a cluster without them.

@@ -202,6 +202,8 @@ mod tests {
             replace: None,
             forming: Forming::Immediate,
             avoids_leading: false,
+            data_dir: None,
+            rebuild_step: crate::raft::REBUILD_BY_HAND,
         };
         let local = LocalNode::new(config, options, Arc::clone(&store));
         Acknowledgements::new(Arc::new(local), store, metrics)

@@ -1,6 +1,9 @@
 //! The facts about this node: its ids, configuration and clocks, and what its store has.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicBool, Ordering},
+};
 
 use fencepost_core::{
     grant::ClusterId,
@@ -13,10 +16,12 @@ use crate::{
     raft::{
         Bootstrap, Forming, NodeOptions, RaftConfig, ReplaceSettings, Timing, adapter::DecodeError,
     },
-    store::{BindingError, ClusterBinding, ClusterKey, Founder, InstanceId, SharedStore},
+    store::{
+        self, BindingError, ClusterBinding, ClusterKey, Founder, InstanceId, OpenError, SharedStore,
+    },
 };
 
-/// Nothing here changes while the node runs, except that a blank node is bound to a cluster once.
+/// Nothing here changes while the node runs, except that a blank node sees a cluster, and is bound to one, once.
 pub(in crate::raft) struct LocalNode {
     node_id: u64,
     instance: InstanceId,
@@ -26,6 +31,7 @@ pub(in crate::raft) struct LocalNode {
     store: SharedStore,
     /// The cluster binding in the store, cached.
     cluster: OnceLock<(ClusterId, ClusterKey)>,
+    has_seen_cluster: AtomicBool,
 }
 
 impl LocalNode {
@@ -39,6 +45,7 @@ impl LocalNode {
             node_id: identity.node_id,
             instance: identity.instance,
             boots: store.boots(),
+            has_seen_cluster: AtomicBool::new(options.forming == Forming::Forbidden),
             config,
             options,
             store,
@@ -75,6 +82,31 @@ impl LocalNode {
 
     pub(in crate::raft) fn forming(&self) -> Forming {
         self.options.forming
+    }
+
+    /// Whether this node saw a cluster while it was blank and could have formed one. It only joins since then.
+    pub(in crate::raft) fn has_seen_cluster(&self) -> bool {
+        self.has_seen_cluster.load(Ordering::Relaxed)
+    }
+
+    /// Keeps this process, and later ones with this data directory, from forming a cluster.
+    pub(in crate::raft) async fn remember_cluster(&self) -> Result<(), OpenError> {
+        self.has_seen_cluster.store(true, Ordering::Relaxed);
+        let Some(dir) = self.options.data_dir.clone() else {
+            return Ok(());
+        };
+        // Without its permit, a node has the setting `join` again.
+        let record = match self.forming().has_permit() {
+            true => store::remove_forming_permit,
+            false => store::mark_cluster_seen,
+        };
+        let recorded = crate::blocking::spawn(move || record(&dir)).await;
+        recorded.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
+    }
+
+    /// How an operator forms a new cluster, as the end of a sentence.
+    pub(in crate::raft) fn rebuild_step(&self) -> &'static str {
+        self.options.rebuild_step
     }
 
     pub(in crate::raft) fn avoids_leading(&self) -> bool {

@@ -94,12 +94,28 @@ impl Network {
         &self,
         address: &str,
     ) -> Result<PeerIntroduction, HelloError> {
+        self.hello_on(address, Traffic::Control).await
+    }
+
+    /// Like [`Self::hello`], on a new connection. It reaches the node to which the name in `address` leads now.
+    pub(in crate::raft) async fn hello_anew(
+        &self,
+        address: &str,
+    ) -> Result<PeerIntroduction, HelloError> {
+        self.hello_on(address, Traffic::LinkTest).await
+    }
+
+    async fn hello_on(
+        &self,
+        address: &str,
+        traffic: Traffic,
+    ) -> Result<PeerIntroduction, HelloError> {
         let (local, connections) = (&self.local, &self.connections);
         let no_answer = |why: String| HelloError::NoAnswer {
             address: address.to_owned(),
             why,
         };
-        let client = connections.client(address, Traffic::Control);
+        let client = connections.client(address, traffic);
         let mut client = client.map_err(|bad| no_answer(bad.to_string()))?;
         let request = wire::HelloRequest {
             introduction: Some(introduction(local)),
@@ -110,7 +126,10 @@ impl Network {
             let dns = fencepost_dial::dns_problem(address);
             no_answer(dns.unwrap_or_else(|| "no answer in time".to_owned()))
         })?;
-        let reply = reply.inspect_err(|status| connections.check_receiver(address, status));
+        // A failure on a new connection says nothing about the open ones.
+        if let (Err(status), Traffic::Control) = (&reply, traffic) {
+            connections.check_receiver(address, status);
+        }
         let reply = reply.map_err(|status| match status.code() {
             // Another gRPC server listens there, such as another port of a node.
             Code::Unimplemented => HelloError::WrongPort {
@@ -135,6 +154,7 @@ impl Network {
 pub(in crate::raft) fn introduction(local: &LocalNode) -> wire::Introduction {
     let founders = match &local.config().bootstrap {
         Bootstrap::Join(_) => Vec::new(),
+        Bootstrap::Form(_) if local.has_seen_cluster() => Vec::new(),
         Bootstrap::Form(list) => list
             .nodes()
             .iter()

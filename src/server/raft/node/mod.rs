@@ -427,6 +427,11 @@ impl RaftNode {
         self.groups.local.replace().is_some()
     }
 
+    /// How many members' addresses lead to another cluster.
+    pub(crate) fn foreign_addresses(&self) -> usize {
+        self.groups.bootstrapper.foreign_addresses()
+    }
+
     pub(crate) fn avoids_leading(&self) -> bool {
         self.groups.local.avoids_leading()
     }

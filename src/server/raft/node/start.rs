@@ -47,6 +47,8 @@ impl RaftNode {
             replace: None,
             forming: Forming::Immediate,
             avoids_leading: false,
+            data_dir: None,
+            rebuild_step: crate::raft::REBUILD_BY_HAND,
         };
         Self::start_with(config, options, store, sinks, handlers).await
     }
