@@ -133,5 +133,7 @@ async fn two_new_nodes_advise_different_ids() {
             .run_command(&Vec::from_iter(command.split(' ')))
             .await;
         assert!(output.status.success(), "{output:?}");
+        let advice = String::from_utf8_lossy(&output.stdout);
+        assert!(advice.contains("a voter automatically"), "{advice}");
     }
 }

@@ -1,7 +1,7 @@
 //! `cluster safe-to-stop`, and what `status` and `cluster status` say about failed nodes.
 
 use fencepost_proto::failure::{Failure, Reason};
-use fencepost_testing::{fake::Action, waiting::wait_until};
+use fencepost_testing::{fake::Action, nodes::Cluster, waiting::wait_until};
 use serde_json::json;
 
 use crate::{
@@ -192,13 +192,47 @@ async fn nothing_is_safe_without_the_view_of_the_leader() {
 }
 
 #[tokio::test]
-async fn a_count_without_the_leader_is_marked_as_a_lower_bound() {
+async fn nodes_that_only_the_command_misses_are_not_reported_as_down() {
     let cluster = FakeCluster::start(3).await;
     cluster.hide(1);
     cluster.hide(3);
+    for command in ["status", "cluster status"] {
+        let run = cluster.run_at(2, command).await;
+        assert_says(&run, 0, "unknown from here: 3.");
+        for claim in ["cannot lose", "no contact", "Node 2 reports"] {
+            assert!(!run.stdout.contains(claim), "{}", run.stdout);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_lone_node_does_not_list_itself_as_missing() {
+    let cluster = FakeCluster::start(5).await;
+    for node in [1, 3, 4, 5] {
+        cluster.hide(node);
+    }
+    cluster.node(2).configure(|node| node.in_touch = false);
     let run = cluster.run_at(2, "cluster status").await;
-    assert_says(&run, 0, "may reach more nodes");
-    assert!(!run.stdout.contains("Node 2"), "{}", run.stdout);
+    assert_says(&run, 4, "(no contact with 1, 3, 4, 5)");
+}
+
+#[tokio::test]
+async fn the_status_shows_which_node_avoids_leading() {
+    let mut cluster = Cluster::patient().await;
+    let mut arguments = cluster.initial_member_args(3);
+    arguments.push("--avoid-leading".to_owned());
+    cluster.start_with(3, &arguments);
+    cluster.start_all();
+    cluster.wait_until_ready().await;
+    let command = ["cluster", "status", "--endpoints", &cluster.endpoints()];
+    let run = crate::fencepost(&command).await;
+    assert_says(&run, 0, "Node 3 has avoid_leading");
+    assert_eq!(run.stdout.matches("avoid_leading").count(), 1);
+    let status = crate::fencepost(&[&command[..], &["-o", "json"]].concat())
+        .await
+        .json();
+    assert_eq!(status["nodes"][0]["avoid_leading"], false);
+    assert_eq!(status["nodes"][2]["avoid_leading"], true);
 }
 
 /// Node 4 is behind, which keeps the check going.

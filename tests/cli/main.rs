@@ -34,6 +34,7 @@ mod hold_without_pidfd;
 mod holding;
 mod input_files;
 mod inspect;
+mod known_cluster;
 mod membership;
 mod misplaced_secrets;
 mod output;

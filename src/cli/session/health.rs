@@ -327,25 +327,35 @@ impl Health {
 impl fmt::Display for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&pluralize(self.voters().count(), "voting node"))?;
-        // A leader without a majority is cut off too, but it is the others that are missing.
-        let mut missing = self.without_contact();
-        missing.retain(|id| !self.leader_answers() || *id != self.view.node_id.to_string());
+        // A node without a majority is cut off too, but it is the others that are missing.
+        let mut missing = match (self.leader_answers(), self.view.in_touch) {
+            (true, _) => self.without_contact(),
+            (false, true) => self.voters_in(&[Condition::CutOff]),
+            (false, false) => self.voters_in(&[Condition::Unreachable]),
+        };
+        missing.retain(|id| *id != self.view.node_id.to_string());
         for (what, ids) in [
-            ("no contact with", missing),
-            ("not ready:", self.not_ready()),
+            ("no contact with", &missing),
+            ("not ready:", &self.not_ready()),
         ] {
             if !ids.is_empty() {
                 write!(f, " ({what} {})", ids.join(", "))?;
             }
         }
+        // Only the leader knows whether a node that this command does not reach is down.
+        let unknown = self.voters_in(&[Condition::Unreachable]).join(", ");
+        let is_certain = self.leader_answers() || unknown.is_empty();
         match self.failures_survived() {
-            None => return f.write_str(": too few take part to grant anything."),
-            Some(0) => f.write_str(": the cluster cannot lose another node.")?,
-            Some(spare) => write!(f, ": the cluster can lose {spare} more.")?,
+            None if is_certain => f.write_str(": too few take part to grant anything."),
+            None => f.write_str(
+                ": too few take part to grant anything.\nNodes that this command does not reach may still have a quorum.",
+            ),
+            Some(_) if !is_certain => write!(
+                f,
+                ": the cluster has a leader, which this command does not reach.\nNodes whose state is unknown from here: {unknown}."
+            ),
+            Some(0) => f.write_str(": the cluster cannot lose another node."),
+            Some(spare) => write!(f, ": the cluster can lose {spare} more."),
         }
-        if !self.leader_answers() && !self.without_contact().is_empty() {
-            f.write_str("\nThe leader does not answer this command, and may reach more nodes.")?;
-        }
-        Ok(())
     }
 }

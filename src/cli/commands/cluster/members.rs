@@ -7,7 +7,7 @@ use crate::output::{OutputFormat, console, exit};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::health;
 use crate::text::duration;
-use fencepost::ErrorKind;
+use fencepost::{ErrorKind, Member};
 use serde::Serialize;
 use std::io::Write;
 use std::time::Duration;
@@ -27,6 +27,8 @@ pub(super) fn check_members() -> NextStep {
 #[command(after_help = "\
 The new node must be running, empty, and started with --join and the present members in --peers. It receives the log as a learner, without a \
 vote, so it cannot weaken the cluster while it catches up. If it makes no progress, the command says why.
+
+A node without a fixed --node-id, such as one from a bundle, then gets its vote automatically. Any other needs --promote.
 
 Examples:
   fencepost cluster add-node 4 10.0.0.4:7200
@@ -103,9 +105,16 @@ pub(super) async fn add(args: AddArgs, caller: Caller) -> exit::CommandResult {
     let id = args.node_id;
     let member = caller.client.add_node(id, &args.peer_address).await;
     let member = member.map_err(|error| caller.report_error(&error, &check_members()))?;
+    let is_automatic = is_promoted_automatically(&caller, member.as_ref()).await;
     let address = member.map_or(args.peer_address, |member| member.peer_address);
     warn_if_second_member(&caller, id).await;
-    let then = format!("make it a voter with `fencepost cluster promote {id}`");
+    let then = match is_automatic {
+        Some(true) => "the leader makes it a voter automatically".to_owned(),
+        Some(false) => format!("make it a voter with `fencepost cluster promote {id}`"),
+        None => {
+            format!("make it a voter with `fencepost cluster promote {id}` if it stays a learner")
+        }
+    };
     if args.no_wait {
         let human =
             format!("Added node {id} at {address} as a learner. When it has caught up, {then}.");
@@ -125,6 +134,13 @@ pub(super) async fn add(args: AddArgs, caller: Caller) -> exit::CommandResult {
             caller.print(&human, &ChangeJson::new("added", id))
         }
     }
+}
+
+/// Asks the new node. Returns `None` if it does not answer this command, or is older than 0.1.6.
+async fn is_promoted_automatically(caller: &Caller, member: Option<&Member>) -> Option<bool> {
+    let address = member?.client_address.parse().ok()?;
+    let settings = caller.client.settings_of(&address).await.ok()?;
+    settings.is_promoted_automatically
 }
 
 /// A single node usually has settings with which it would form a cluster again. Only the node knows them.

@@ -86,12 +86,40 @@ pub(crate) fn run(args: Args, options: &connection::Options) -> exit::CommandRes
             #[cfg(feature = "node")]
             if let Some(dir) = args.dir {
                 let directory = setup::Directory::open(&dir)?;
-                let (options, hash) = (directory.connect(options), directory.access_file_hash());
-                return caller::run(&options, |caller| call(command, caller, hash));
+                let options = directory.connect(options);
+                return caller::run(&options, |caller| call_from(&directory, command, caller));
             }
             caller::run(options, |caller| call(command, caller, None))
         }
     }
+}
+
+/// Runs a command with `--dir`, and compares the cluster that it has reached with that of the directory.
+#[cfg(feature = "node")]
+async fn call_from(
+    directory: &setup::Directory,
+    command: ClusterCommand,
+    caller: Caller,
+) -> exit::CommandResult {
+    let (is_status, is_strict) = match &command {
+        ClusterCommand::Status(args) => (true, args.strict),
+        _ => (false, false),
+    };
+    let client = caller.client.clone();
+    let result = call(command, caller, directory.access_file_hash()).await;
+    let Some(cluster) = client.cluster_id() else {
+        return result;
+    };
+    let mismatch = directory.check_cluster(cluster);
+    let verdict = match is_strict && mismatch.is_some() {
+        true => Err(exit::Failure::silent(exit::REFUSED)),
+        false => Ok(()),
+    };
+    let advice = is_status
+        .then(|| directory.warn_of_forming(cluster))
+        .flatten();
+    crate::output::console::warn(mismatch.into_iter().chain(advice))?;
+    result.and(verdict)
 }
 
 async fn call(

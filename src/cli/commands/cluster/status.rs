@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use fencepost::{Member, NodeStatus};
+use fencepost::{Client, Member, NodeStatus};
 use serde::Serialize;
+use tokio::task::JoinSet;
 
 use super::security;
 use crate::output::console;
@@ -29,9 +30,9 @@ Examples:
   fencepost cluster status --strict >/dev/null || echo needs attention
   fencepost cluster status --output json | jq '.nodes[] | select(.condition != \"ready\")'")]
 pub(super) struct Args {
-    /// Exit with code 3 if a member is not ready, or if the states of two nodes differ
+    /// Exit with code 3 if a member is not ready, if the states of two nodes differ, or if --dir belongs to another cluster
     #[arg(long)]
-    strict: bool,
+    pub(super) strict: bool,
 }
 
 pub(super) async fn run(
@@ -42,15 +43,20 @@ pub(super) async fn run(
     let health = health::check(&caller.client).await;
     let health = health.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
     let disagreement_index = find_disagreement(&health.members);
+    let addresses = health.addresses.clone();
+    let (avoids_leading, warnings) = tokio::join!(
+        ask_who_avoids_leading(&caller.client, &health),
+        security::warnings(&caller.client, addresses, access_file_hash)
+    );
+    let node_json = |node| NodeJson::new(node, &avoids_leading);
     let json = ClusterJson {
         seen_by: &health.view,
-        nodes: health.members.iter().map(NodeJson::new).collect(),
+        nodes: health.members.iter().map(node_json).collect(),
         disagree_at_index: disagreement_index,
         failures_survived: health.failures_survived(),
     };
-    caller.print(&table(&health, disagreement_index), &json)?;
-    let addresses = health.addresses.clone();
-    console::warn(security::warnings(&caller.client, addresses, access_file_hash).await)?;
+    caller.print(&table(&health, &avoids_leading, disagreement_index), &json)?;
+    console::warn(warnings)?;
     require_quorum(&health.view)?;
     let mut conditions = health.members.iter().map(|node| node.condition);
     let has_problem = conditions.any(|it| it != Condition::Ready) || disagreement_index.is_some();
@@ -58,6 +64,18 @@ pub(super) async fn run(
         true => Err(Failure::silent(REFUSED)),
         false => Ok(()),
     }
+}
+
+/// Returns the setting `avoid_leading` of the nodes that report it.
+async fn ask_who_avoids_leading(client: &Client, health: &Health) -> BTreeMap<u64, bool> {
+    let mut calls = JoinSet::new();
+    for (id, address) in health.addresses.clone() {
+        let client = client.clone();
+        calls.spawn(
+            async move { Some((id, client.settings_of(&address).await.ok()?.avoids_leading?)) },
+        );
+    }
+    calls.join_all().await.into_iter().flatten().collect()
 }
 
 /// Returns the highest index at which two nodes have different states. This must never happen.
@@ -73,7 +91,11 @@ fn find_disagreement(nodes: &[MemberHealth]) -> Option<u64> {
     highest
 }
 
-fn table(health: &Health, disagreement_index: Option<u64>) -> String {
+fn table(
+    health: &Health,
+    avoids_leading: &BTreeMap<u64, bool>,
+    disagreement_index: Option<u64>,
+) -> String {
     let status = &health.view;
     let mut text = match &status.leader {
         Some(leader) => format!(
@@ -90,6 +112,12 @@ fn table(health: &Health, disagreement_index: Option<u64>) -> String {
         let _ = writeln!(text, "{warning}\n");
     }
     text.push_str(&format_rows(&health.members));
+    for (id, _) in avoids_leading.iter().filter(|(_, avoids)| **avoids) {
+        let _ = writeln!(
+            text,
+            "\nNode {id} has avoid_leading: it leads only while no other node can."
+        );
+    }
     for problem in health.problems() {
         let _ = writeln!(text, "\n{problem}");
     }
@@ -146,18 +174,20 @@ struct NodeJson<'a> {
     reachable: bool,
     condition: Condition,
     lag: Option<u64>,
+    avoid_leading: Option<bool>,
     own: Option<&'a NodeStatus>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<&'a str>,
 }
 
 impl<'a> NodeJson<'a> {
-    fn new(node: &'a MemberHealth) -> Self {
+    fn new(node: &'a MemberHealth, avoids_leading: &BTreeMap<u64, bool>) -> Self {
         Self {
             member: &node.member,
             reachable: node.own.is_ok(),
             condition: node.condition,
             lag: node.lag,
+            avoid_leading: avoids_leading.get(&node.member.node_id).copied(),
             own: node.own.as_ref().ok(),
             error: node.own.as_ref().err().map(String::as_str),
         }

@@ -134,7 +134,11 @@ mod tests {
             .into_iter()
             .chain(files.iter().copied());
         let files = all.map(|(file, text)| (file, text.to_owned())).collect();
-        Bundle { files, created: 0 }
+        Bundle {
+            files,
+            created: 0,
+            has_formed: false,
+        }
     }
 
     #[test]

@@ -39,7 +39,7 @@ Examples:
 pub(crate) struct Args {
     /// The bundle of this machine
     bundle: PathBuf,
-    /// Permit this empty node once more to form a cluster, after the loss of a majority of the disks
+    /// Permit this empty node to form a cluster although there was one, as after the loss of a majority of the disks
     #[arg(long)]
     new_cluster: bool,
     /// Replace all installed files, even if the bundle does not seem to fit. The data directory stays
@@ -91,7 +91,11 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
     rustix::process::umask(Mode::WGRP | Mode::WOTH);
     if args.new_cluster {
         machine::permit_forming(&config, &user, "")?;
-    } else if is_first && machine::lists_founders(&config) && !machine::has_run(&config) {
+    } else if is_first
+        && !bundle.has_formed
+        && machine::lists_founders(&config)
+        && !machine::has_run(&config)
+    {
         machine::permit_forming(&config, &user, AUTOMATIC_PERMIT)?;
     }
     if present.as_ref().map(member_settings) != Some(member_settings(&wanted)) {
@@ -124,7 +128,11 @@ fn read_all_installed() -> Result<Option<Bundle>, Failure> {
         .map(read)
         .collect::<Result<_, Failure>>()?;
     let has_settings = installed_path(SETTINGS).exists();
-    Ok(has_settings.then_some(Bundle { files, created: 0 }))
+    Ok(has_settings.then_some(Bundle {
+        files,
+        created: 0,
+        has_formed: false,
+    }))
 }
 
 fn read_installed(file: &str) -> Result<Option<String>, Failure> {

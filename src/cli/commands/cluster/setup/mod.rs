@@ -2,13 +2,15 @@
 //!
 //! On the operator's machine, [`prepare`] creates and updates the [`directory`] of a cluster, with one [`bundle`] for each
 //! node, and [`expiry`] reports its certificates. On a node's machine, [`install`] checks the [`machine`], prints the
-//! [`changes`] and puts the files of a bundle in place, and [`start`] starts the node.
+//! [`changes`] and puts the files of a bundle in place, and [`start`] starts the node. [`known_cluster`] remembers which
+//! cluster a directory belongs to.
 
 mod bundle;
 mod changes;
 mod directory;
 mod expiry;
 mod install;
+mod known_cluster;
 mod machine;
 mod prepare;
 mod start;

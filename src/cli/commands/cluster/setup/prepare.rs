@@ -123,6 +123,7 @@ pub(super) fn init(args: &InitArgs, dir: Option<&Path>) -> exit::CommandResult {
     Ok(writeln!(
         console::stdout(OutputFormat::Human),
         "\nWhen all nodes run, check them here: fencepost cluster status --dir {shown}\n\
+         Then keep the bundles from forming a second cluster: fencepost cluster bundle --dir {shown}\n\
          An application needs ca.pem and app.token. app.env has its variables, and ops.env yours.\n\n\
          Back up {shown}, and keep it off the nodes: ca-key.pem can create nodes and callers.\n\
          The nodes need no backup."
@@ -249,6 +250,7 @@ fn update(directory: &Directory, renew: bool, days: i64) -> exit::CommandResult 
         let bundle = Bundle {
             files: files.into(),
             created: now.unix_timestamp().unsigned_abs(),
+            has_formed: directory.has_seen_cluster(),
         };
         let (config, of_files) = bundle.check(SETTINGS)?;
         warnings.extend(of_files);
@@ -293,7 +295,7 @@ fn check_same_issuer(file: &Path, new: &Bundle) -> exit::CommandResult {
 
 fn write_if_changed(file: &Path, mut bundle: Bundle) -> Result<&'static str, Failure> {
     if let Ok(old) = Bundle::read(file) {
-        if old.files == bundle.files {
+        if old.files == bundle.files && old.has_formed == bundle.has_formed {
             return Ok("unchanged");
         }
         // `install` refuses an older bundle, so the order must not depend on the clock.

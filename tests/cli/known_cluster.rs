@@ -1,0 +1,68 @@
+//! The directory of `cluster init` remembers its cluster. `tests/deploy/machines` installs its bundles.
+
+use std::{fs, path::Path};
+
+use fencepost_testing::waiting::{TIMEOUT, eventually};
+use fencepost_testing::{binary::fencepost, nodes::Cluster, process::Process, scratch};
+
+use crate::{Run, binary, fake_cluster::assert_says, finish};
+
+const STATUS: &str = "cluster status --dir . --strict";
+
+async fn run(directory: &Path, command: &str) -> Run {
+    finish(binary().current_dir(directory).args(command.split(' '))).await
+}
+
+/// Starts a new cluster of one node with the files of the directory. Returns its first status.
+async fn form(directory: &Path, ports: &Cluster, data: &str) -> (Process, Run) {
+    let (peer, http) = (ports.layout.peer_address(1), ports.layout.http_address(1));
+    let host = peer.ip();
+    let command = format!(
+        "serve --config settings.toml --data-dir {data} --peers 1={peer} --http-listen {http} --tls-ca ca.pem \
+         --tls-cert {host}.pem --tls-key {host}-key.pem --access-file access.toml"
+    );
+    let node =
+        Process::spawn(fencepost(&Vec::from_iter(command.split(' '))).current_dir(directory));
+    let status = eventually("a cluster forms", TIMEOUT, async || {
+        let status = run(directory, "cluster status --dir .").await;
+        (status.code == Some(0)).then_some(status)
+    });
+    (node, status.await)
+}
+
+#[tokio::test]
+async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
+    let (directory, ports) = (scratch::in_memory(), Cluster::new(1).await);
+    let path = directory.path();
+    let (client, peer) = (ports.layout.client_address(1), ports.layout.peer_address(1));
+    let init = format!("cluster init --issuer prod --dir . {}", peer.ip());
+    assert_says(&run(path, &init).await, 0, "second cluster");
+    let settings = format!("issuer = 'prod'\nlisten = '{client}'\npeer_listen = '{peer}'\n");
+    fs::write(path.join("settings.toml"), settings).unwrap();
+    let updated_bundle_is_marked = async || {
+        assert_says(&run(path, "cluster bundle").await, 0, "new ");
+        let bundle = fs::read_to_string(path.join(format!("{}.tar", peer.ip())));
+        bundle.unwrap().contains("fencepost-formed")
+    };
+    assert!(!updated_bundle_is_marked().await);
+
+    let (first, status) = form(path, &ports, "first").await;
+    assert_says(&status, 0, "the bundles would form a second cluster");
+    assert!(updated_bundle_is_marked().await);
+    // As an editor on Windows saves it.
+    let id = fs::read_to_string(path.join("cluster-id")).unwrap();
+    fs::write(
+        path.join("cluster-id"),
+        format!("\u{feff}{}\r\n", id.trim()),
+    )
+    .unwrap();
+    let status = run(path, STATUS).await;
+    assert_eq!((status.code, status.stderr.as_str()), (Some(0), ""));
+
+    drop(first);
+    let (_second, status) = form(path, &ports, "second").await;
+    assert_says(&run(path, STATUS).await, 3, id.trim());
+    let (_, accept) = status.stderr.split_once("run: ").unwrap();
+    crate::secured_node::expect(path, "", &[(accept, 0, "")]).await;
+    assert_eq!(run(path, STATUS).await.code, Some(0));
+}
