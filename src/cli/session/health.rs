@@ -343,16 +343,17 @@ impl fmt::Display for Health {
             }
         }
         // Only the leader knows whether a node that this command does not reach is down.
-        let unknown = self.voters_in(&[Condition::Unreachable]).join(", ");
+        let unknown = self.voters_in(&[Condition::Unreachable]);
         let is_certain = self.leader_answers() || unknown.is_empty();
         match self.failures_survived() {
-            None if is_certain => f.write_str(": too few take part to grant anything."),
+            None if is_certain || unknown.len() < self.quorum() => f.write_str(": too few take part to grant anything."),
             None => f.write_str(
                 ": too few take part to grant anything.\nNodes that this command does not reach may still have a quorum.",
             ),
             Some(_) if !is_certain => write!(
                 f,
-                ": the cluster has a leader, which this command does not reach.\nNodes whose state is unknown from here: {unknown}."
+                ": the cluster has a leader, which this command does not reach.\nNodes whose state is unknown from here: {}.",
+                unknown.join(", ")
             ),
             Some(0) => f.write_str(": the cluster cannot lose another node."),
             Some(spare) => write!(f, ": the cluster can lose {spare} more."),

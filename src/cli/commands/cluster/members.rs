@@ -105,38 +105,31 @@ pub(super) async fn add(args: AddArgs, caller: Caller) -> exit::CommandResult {
     let id = args.node_id;
     let member = caller.client.add_node(id, &args.peer_address).await;
     let member = member.map_err(|error| caller.report_error(&error, &check_members()))?;
-    let is_automatic = is_promoted_automatically(&caller, member.as_ref()).await;
-    let address = member.map_or(args.peer_address, |member| member.peer_address);
+    let address = member
+        .as_ref()
+        .map_or(&args.peer_address, |member| &member.peer_address);
     warn_if_second_member(&caller, id).await;
-    let then = match is_automatic {
-        Some(true) => "the leader makes it a voter automatically".to_owned(),
-        Some(false) => format!("make it a voter with `fencepost cluster promote {id}`"),
-        None => {
-            format!("make it a voter with `fencepost cluster promote {id}` if it stays a learner")
-        }
-    };
-    if args.no_wait {
-        let human =
-            format!("Added node {id} at {address} as a learner. When it has caught up, {then}.");
-        return caller.print(&human, &ChangeJson::new("added", id));
-    }
     if args.promote {
         return promote_node(id, args.wait, &caller).await;
     }
-    let added = format!("Added node {id} at {address} as a learner.");
-    match catch_up::wait(&caller, id, args.wait).await? {
-        CatchUp::Done => {
-            let human = format!("{added} It has caught up: {then}.");
-            caller.print(&human, &ChangeJson::new("caught_up", id))
-        }
-        CatchUp::Unknown => {
-            let human = format!("{added} Its progress is unknown. Next, {then}.");
-            caller.print(&human, &ChangeJson::new("added", id))
-        }
-    }
+    let (progress, outcome) = match args.no_wait {
+        true => ("When it has caught up,", "added"),
+        false => match catch_up::wait(&caller, id, args.wait).await? {
+            CatchUp::Done => ("It has caught up:", "caught_up"),
+            CatchUp::Unknown => ("Its progress is unknown. Next,", "added"),
+        },
+    };
+    let promote = format!("make it a voter with `fencepost cluster promote {id}`");
+    let then = match is_promoted_automatically(&caller, member.as_ref()).await {
+        Some(true) => "the leader makes it a voter automatically".to_owned(),
+        Some(false) => promote,
+        None => format!("{promote} if it stays a learner"),
+    };
+    let human = format!("Added node {id} at {address} as a learner. {progress} {then}.");
+    caller.print(&human, &ChangeJson::new(outcome, id))
 }
 
-/// Asks the new node. Returns `None` if it does not answer this command, or is older than 0.1.6.
+/// Asks the new node. Returns `None` if it has not joined yet, does not answer this command, or is older than 0.1.6.
 async fn is_promoted_automatically(caller: &Caller, member: Option<&Member>) -> Option<bool> {
     let address = member?.client_address.parse().ok()?;
     let settings = caller.client.settings_of(&address).await.ok()?;

@@ -48,14 +48,27 @@ impl Bootstrapper {
         self.initialize_raft().await
     }
 
+    /// Names the cluster that has called this node, as further sentences. It may have nothing to do with this one.
+    fn describe_caller(&self) -> String {
+        let caller = self.participation.first_caller();
+        caller.map_or_else(String::new, |caller| {
+            format!(
+                ". Node {} of cluster {} has called this peer address. Before you form a new cluster, stop that node or \
+                 choose another address",
+                caller.node_id, caller.cluster
+            )
+        })
+    }
+
     fn report_waiting_with_fixed_id(&self) {
         let (why, rebuild) = (why_no_new_cluster(&self.local), self.local.rebuild_step());
         let remedy = format!(
             "start it with that one, or see docs/repairing-a-cluster.md. Only if a majority of the disks is lost, {rebuild}"
         );
         if is_kept_from_forming(&self.local) {
+            let caller = self.describe_caller();
             let what = format!(
-                "an operator: {why}. If it is a member, its data directory is missing: {remedy}"
+                "an operator: {why}. If it is a member, its data directory is missing: {remedy}{caller}"
             );
             tracing::error!(waiting_for = what, "the data directory is empty");
             self.report_waiting_for(&what);
@@ -74,7 +87,7 @@ impl Bootstrapper {
         let mut peers = settings.peers.clone();
         peers.retain(|_, address| *address != local.config().peer_address);
         let no_data = match peers.is_empty() {
-            true => describe_alone(local),
+            true => describe_alone(local) + &self.describe_caller(),
             false => describe_all_blank(local),
         };
         let mut last_logged = String::new();
@@ -88,7 +101,10 @@ impl Bootstrapper {
             let mut what = what.or_else(|| describe_missing(&replies));
             if what.is_none() && all_blank(&replies) {
                 if last_logged != no_data {
-                    tracing::error!(waiting_for = no_data, "no node has the data of the cluster");
+                    tracing::error!(
+                        waiting_for = no_data,
+                        "no node in `peers` has the data of the cluster"
+                    );
                     last_logged.clone_from(&no_data);
                 }
                 what = Some(no_data.clone());

@@ -29,7 +29,10 @@ impl Bootstrapper {
             let calls = addresses.into_iter().map(|address| async move {
                 let peer = self.network.hello_anew(&address).await.ok()?;
                 let (ours, theirs) = (self.local.cluster()?, peer.cluster?);
-                (ours != theirs).then(|| (address, theirs.to_string(), peer.issuer))
+                // The IP address of a pod that is down may have passed to a node that has nothing to do with this cluster.
+                let is_related = peer.peer_address == address
+                    || peer.issuer == self.local.config().issuer.as_str();
+                (ours != theirs && is_related).then(|| (address, theirs.to_string(), peer.issuer))
             });
             let found = BTreeSet::from_iter(join_all(calls).await.into_iter().flatten());
             for (address, cluster, issuer) in found.difference(&reported) {

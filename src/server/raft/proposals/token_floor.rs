@@ -258,8 +258,8 @@ impl FloorTask {
                 term,
                 above = majority.latest_us,
                 step_s = step.as_secs(),
-                "the clocks have jumped forward, or this leader was paused, so new tokens start at the clock again. If the \
-                 machines were reverted, see \"Snapshots of machines\" in docs/failure-modes.md"
+                "the clocks have jumped forward, or this leader was paused or cut off, so new tokens start at the clock again. \
+                 If the machines were reverted, see \"Snapshots of machines\" in docs/failure-modes.md"
             );
         }
         // A slow commit of the floor must not look like another jump.

@@ -89,13 +89,12 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
 
     // The node's user must be able to enter new directories. Each file gets its mode below.
     rustix::process::umask(Mode::WGRP | Mode::WOTH);
+    let lists_founders = machine::are_founders(config.cluster_setup.peers().keys().copied());
     if args.new_cluster {
         machine::permit_forming(&config, &user, "")?;
-    } else if is_first
-        && !bundle.has_formed
-        && machine::lists_founders(&config)
-        && !machine::has_run(&config)
-    {
+    } else if bundle.has_formed {
+        machine::revoke_automatic_permit(&config)?;
+    } else if is_first && lists_founders && !machine::has_run(&config) {
         machine::permit_forming(&config, &user, AUTOMATIC_PERMIT)?;
     }
     if present.as_ref().map(member_settings) != Some(member_settings(&wanted)) {

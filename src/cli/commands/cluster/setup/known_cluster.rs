@@ -7,6 +7,7 @@ use fencepost_core::grant::ClusterId;
 
 use super::bundle::Bundle;
 use super::directory::{Directory, read_text};
+use super::machine::are_founders;
 use crate::certificates::files;
 use crate::text::shell::quote;
 
@@ -43,12 +44,16 @@ impl Directory {
 
     /// Returns a warning if the bundles in this directory could form a second cluster beside the running `cluster`.
     pub(crate) fn warn_of_forming(&self, cluster: ClusterId) -> Option<String> {
+        if !are_founders(self.nodes.keys().copied().map(u64::from)) {
+            return None;
+        }
         let read = |host| Bundle::read(&self.path.join(format!("{host}.tar")));
         let mut bundles = self.nodes.values().flat_map(read);
         let directory = quote(&self.path.display().to_string());
         let remedy = match self.has_seen_cluster() {
             true => format!(
-                "Run `fencepost cluster bundle --dir {directory}`, and replace your copies of them"
+                "Run `fencepost cluster bundle --dir {directory}`, and use its bundles from now on. If your provisioning \
+                 tool replaces a machine whose bundle changes, let it replace only one at a time"
             ),
             false => format!(
                 "This command cannot write to {directory}: put {cluster} into the file {CLUSTER_ID} of the original \

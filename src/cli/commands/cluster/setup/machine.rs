@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use fencepost_server::config::{Config, is_blank};
-use fencepost_server::store::FORMING_PERMIT;
+use fencepost_server::store::{AUTOMATIC_PERMIT, FORMING_PERMIT};
 
 use super::bundle::FOUNDER_COUNTS;
+use super::directory::read_text;
 use crate::certificates::files;
 use crate::os::unit::{self, PRIVATE_DIR, STATE_DIR, User};
 use crate::output::exit::{self, Failure, REFUSED, UNEXPECTED, USAGE};
@@ -186,9 +187,9 @@ pub(super) fn has_run(config: &Config) -> bool {
 ///
 /// A later bundle must not form a second cluster. It has other numbers, or else it lists a node that already has the data of
 /// the first cluster. Forming needs all listed nodes to be blank.
-pub(super) fn lists_founders(config: &Config) -> bool {
-    let peers = config.cluster_setup.peers();
-    FOUNDER_COUNTS.contains(&peers.len()) && peers.keys().copied().eq((1..).take(peers.len()))
+pub(super) fn are_founders(numbers: impl ExactSizeIterator<Item = u64>) -> bool {
+    let count = numbers.len();
+    FOUNDER_COUNTS.contains(&count) && numbers.eq((1..).take(count))
 }
 
 pub(super) fn check_new_cluster(config: &Config) -> exit::CommandResult {
@@ -206,6 +207,17 @@ pub(super) fn check_new_cluster(config: &Config) -> exit::CommandResult {
 pub(super) fn has_lost_permit(config: &Config) -> bool {
     let directory = data_directory(config);
     is_blank(&directory) && !directory.join(FORMING_PERMIT).exists()
+}
+
+/// Deletes the permit of an earlier bundle, unless an operator has asked for it.
+pub(super) fn revoke_automatic_permit(config: &Config) -> exit::CommandResult {
+    let directory = data_directory(config);
+    let permit = directory.join(FORMING_PERMIT);
+    if read_text(&permit).is_ok_and(|text| text == AUTOMATIC_PERMIT) {
+        fs::remove_file(permit)?;
+        fs::File::open(directory)?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// `text` becomes the contents of the permit.
