@@ -1,6 +1,6 @@
 //! `Callers.ListCallers`, and the same numbers for metrics: what each caller uses, and its limits.
 
-use std::{cmp::Reverse, time::Instant};
+use std::cmp::Reverse;
 
 use fencepost_core::grant::Ttl;
 use fencepost_issuer::{CallerCounts, Machine, Replica};
@@ -12,7 +12,7 @@ use crate::{
     telemetry::{ConfiguredSample, sampled},
 };
 
-use super::{Backend, Method};
+use super::{Backend, Execution, Method};
 
 #[derive(Debug)]
 pub(in crate::api) struct ListCallers;
@@ -29,16 +29,7 @@ impl Method for ListCallers {
     async fn execute(
         backend: &Backend,
         (): &(),
-        deadline: Instant,
-    ) -> Result<Self::Response, CallError> {
-        Self::execute_for(backend, "", &(), deadline).await
-    }
-
-    async fn execute_for(
-        backend: &Backend,
-        caller: &str,
-        (): &(),
-        deadline: Instant,
+        Execution { caller, deadline }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let rules = backend.admission.rules();
         let look = |replica: &Replica, _| list(replica.machine(), rules.as_deref(), caller);

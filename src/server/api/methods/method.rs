@@ -35,6 +35,14 @@ pub(in crate::api) trait Declared {
         Self: Method;
 }
 
+/// What a method knows about its call, besides the request.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::api) struct Execution<'a> {
+    /// The caller whose quota applies. It is empty without access control.
+    pub(in crate::api) caller: &'a str,
+    pub(in crate::api) deadline: Instant,
+}
+
 /// A method of the API, which the leader executes.
 pub(in crate::api) trait Method: Declared + Send + Sync + 'static {
     /// How long a forwarded call may take before its outcome counts as unknown.
@@ -69,22 +77,12 @@ pub(in crate::api) trait Method: Declared + Send + Sync + 'static {
     fn execute(
         backend: &Backend,
         validated: &Self::Validated,
-        deadline: Instant,
+        execution: Execution<'_>,
     ) -> impl Future<Output = Result<Self::Response, CallError>> + Send;
 
-    /// The priority of the call's turn, and as how many calls it counts there.
+    /// Returns the priority and the weight of the call in the fair queue. An ordinary call has the weight 1.
     fn turn(_backend: &Backend, _validated: &Self::Validated) -> (Priority, usize) {
         (Self::PRIORITY, 1)
-    }
-
-    /// Executes the call within the limits of `caller`, which is empty without access control.
-    fn execute_for(
-        backend: &Backend,
-        _caller: &str,
-        validated: &Self::Validated,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<Self::Response, CallError>> + Send {
-        Self::execute(backend, validated, deadline)
     }
 
     /// Registers a wait before the leader is asked, so that its result in the log is not missed.

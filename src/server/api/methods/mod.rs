@@ -47,7 +47,7 @@ use renewals::RenewalBatcher;
 use request_ids::RequestIdGenerator;
 use tickets::PendingResumes;
 
-pub(super) use method::{Declared, Method};
+pub(super) use method::{Declared, Execution, Method};
 
 /// What the methods work with.
 pub(super) struct Backend {

@@ -27,7 +27,7 @@ use tonic::Status;
 use super::{
     admission::{Admission, Step, TurnRequest},
     base::{CallError, LEADER_CHECK_INTERVAL, NodeView, no_leader, node_stopping},
-    methods::{Backend, Method},
+    methods::{Backend, Execution, Method},
 };
 use crate::{
     access::CallOrigin,
@@ -121,9 +121,13 @@ impl LeaderRouter {
             .capacity()
             .turn(call, Step::Execute { weight })
             .await?;
+        let execution = Execution {
+            caller: call.caller,
+            deadline: call.deadline,
+        };
         // The caller may cancel the call.
         turn.is_unfinished = true;
-        let result = M::execute_for(&self.backend, call.caller, validated, call.deadline).await;
+        let result = M::execute(&self.backend, validated, execution).await;
         turn.is_unfinished = matches!(&result, Err(CallError::Failed(failure)) if failure.reason == Reason::UnknownOutcome);
         result
     }

@@ -1,6 +1,6 @@
 //! `Cluster.Revoke` and `Cluster.RaiseFloor`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fencepost_core::limits::FLOOR_MAX;
 use fencepost_issuer::{Command, Outcome, RaiseFloorOutcome, RevokeOutcome};
@@ -12,7 +12,7 @@ use fencepost_proto::{
 use crate::{
     api::{
         base::{CallError, Priority, validate},
-        methods::{Backend, Method, issuer::ended_message, propose::outcome_mismatch},
+        methods::{Backend, Execution, Method, issuer::ended_message, propose::outcome_mismatch},
     },
     clock,
     raft::Role,
@@ -34,7 +34,7 @@ impl Method for Revoke {
     async fn execute(
         backend: &Backend,
         validated: &Self::Validated,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let command = Command::Revoke(fencepost_issuer::Revoke {
             stamped_at_ms: clock::wall_ms(),
@@ -79,7 +79,7 @@ impl Method for RaiseFloor {
     async fn execute(
         backend: &Backend,
         request: &Self::Validated,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let now = clock::wall_us();
         if let Err(refusal) = FloorLimits::at(now).check(request) {

@@ -6,7 +6,7 @@ use fencepost_proto::{failure::Failure, v1};
 
 use crate::api::{
     base::{CallError, Priority, validate},
-    methods::{Backend, Method, propose::change_error},
+    methods::{Backend, Execution, Method, propose::change_error},
 };
 use crate::raft::Replacement;
 
@@ -48,7 +48,7 @@ impl Method for AddNode {
     async fn execute(
         backend: &Backend,
         (id, address): &Self::Validated,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let added = backend.node.raft().add_node(*id, address, deadline).await;
         let record = added.map_err(change_error)?;
@@ -79,7 +79,7 @@ impl Method for Promote {
     async fn execute(
         backend: &Backend,
         id: &u64,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         backend
             .node
@@ -110,7 +110,7 @@ impl Method for RemoveNode {
     async fn execute(
         backend: &Backend,
         id: &u64,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let removed = backend.node.raft().remove_node(*id, deadline).await;
         removed.map_err(change_error)?;
@@ -167,7 +167,7 @@ impl Method for UpdateNode {
     async fn execute(
         backend: &Backend,
         moved: &ValidatedMove,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let raft = backend.node.raft();
         let updated = raft.update_node(moved.id, &moved.address, deadline).await;
@@ -195,7 +195,7 @@ impl Method for ReplaceNode {
     async fn execute(
         backend: &Backend,
         id: &u64,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         use v1::replace_node_response::Outcome;
         let replacement = backend.node.raft().replace_node(*id, deadline).await;
@@ -228,7 +228,7 @@ impl Method for TransferLeader {
     async fn execute(
         backend: &Backend,
         to: &Option<u64>,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let moved = backend.node.raft().transfer_leader(*to, deadline).await;
         let leader = moved.map_err(change_error)?;

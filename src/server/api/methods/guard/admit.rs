@@ -11,7 +11,7 @@ use fencepost_proto::{
 use crate::{
     api::{
         base::CallError,
-        methods::{Backend, Method, propose::outcome_mismatch},
+        methods::{Backend, Execution, Method, propose::outcome_mismatch},
     },
     clock,
 };
@@ -44,7 +44,7 @@ impl Method for Admit {
     async fn execute(
         backend: &Backend,
         validated: &ValidatedAdmit,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         if let Some(known) = backend.final_admit_response(validated)? {
             return Ok(known);

@@ -1,14 +1,12 @@
 //! `Guard.HighWater`: returns the mark of a resource, for monitoring.
 
-use std::time::Instant;
-
 use fencepost_core::resource::ResourceName;
 use fencepost_issuer::Replica;
 use fencepost_proto::{failure::Failure, v1};
 
 use crate::api::{
     base::{CallError, validate::resource},
-    methods::{Backend, Method},
+    methods::{Backend, Execution, Method},
 };
 
 #[derive(Debug)]
@@ -26,7 +24,7 @@ impl Method for HighWater {
     async fn execute(
         backend: &Backend,
         resource: &ResourceName,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let look = |replica: &Replica, _| replica.machine().high_water(resource);
         let (header, mark) = backend.node.read_current(deadline, look).await?;

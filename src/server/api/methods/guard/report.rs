@@ -11,7 +11,7 @@ use fencepost_proto::{
 
 use crate::api::{
     base::CallError,
-    methods::{Backend, Method},
+    methods::{Backend, Execution, Method},
 };
 
 use super::{token_ahead::TokenSource, validate};
@@ -39,7 +39,7 @@ impl Method for Report {
     async fn execute(
         backend: &Backend,
         sequencer: &Sequencer,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         if let Some(known) = backend.final_report_response(sequencer) {
             return Ok(known);

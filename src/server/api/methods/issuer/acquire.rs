@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fencepost_core::limits::WAIT_MS_MAX;
+use fencepost_core::{limits::WAIT_MS_MAX, token::Token};
 use fencepost_issuer::{AcquireOutcome, Command, Outcome, Replica, RequestStatus};
 use fencepost_proto::{
     failure::{Failure, Reason},
@@ -19,7 +19,7 @@ use fencepost_proto::{
 use crate::{
     api::{
         base::{CallError, Priority, node_stopping, validate},
-        methods::{Backend, Method, propose::outcome_mismatch},
+        methods::{Backend, Execution, Method, propose::outcome_mismatch},
     },
     clock,
     raft::{OpenCall, OpenCallsHandler},
@@ -114,16 +114,7 @@ impl Method for Acquire {
     async fn execute(
         backend: &Backend,
         validated: &Self::Validated,
-        deadline: Instant,
-    ) -> Result<Self::Response, CallError> {
-        Self::execute_for(backend, "", validated, deadline).await
-    }
-
-    async fn execute_for(
-        backend: &Backend,
-        caller: &str,
-        validated: &Self::Validated,
-        deadline: Instant,
+        Execution { caller, deadline }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let acquire = &validated.acquire;
         if backend.is_returning_waiter(validated) {
@@ -252,8 +243,7 @@ impl Backend {
                     token: Some(token.into()),
                     lease_ms: lease.as_ms(),
                     after_wait,
-                    // A node that lags may find an old grant of an id that the leader has forgotten and queued again.
-                    replayed: token.index() < queued_at,
+                    replayed: is_replayed(token, queued_at),
                     granted_at_unix_ms: self.granted_at_ms(token),
                 }),
             ),
@@ -285,5 +275,25 @@ impl Backend {
             header: Some(self.node.header(at.index)),
             outcome: Some(outcome),
         })
+    }
+}
+
+/// Returns whether the grant is older than the entry that queued this call, so that its lease may have begun long ago. A node
+/// that lags can find such a grant for a request id that the leader has forgotten and queued again.
+fn is_replayed(token: Token, queued_at: u64) -> bool {
+    token.index() < queued_at
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost_core::token::{Token, TokenValue};
+
+    use super::is_replayed;
+
+    #[test]
+    fn only_a_grant_from_before_the_call_is_replayed() {
+        let granted_at = |index| Token::new(TokenValue::new(1_000).unwrap(), 2, index);
+        let replayed = [9, 10, 11].map(|index| is_replayed(granted_at(index), 10));
+        assert_eq!(replayed, [true, false, false]);
     }
 }

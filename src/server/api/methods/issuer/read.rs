@@ -11,7 +11,7 @@ use crate::api::{
         CallError,
         validate::{self, ValidatedInspect, ValidatedList},
     },
-    methods::{Backend, Method},
+    methods::{Backend, Execution, Method},
 };
 
 use super::remaining_ms;
@@ -31,7 +31,7 @@ impl Method for Inspect {
     async fn execute(
         backend: &Backend,
         validated: &ValidatedInspect,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let ValidatedInspect { resource, holder } = validated;
         let look = |replica: &Replica, now| {
@@ -67,7 +67,7 @@ impl Method for List {
     async fn execute(
         backend: &Backend,
         validated: &ValidatedList,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let look = |replica: &Replica, now| list_page(replica, validated, now, grant_message);
         let (header, (grants, next_page_token)) = backend.node.read_current(deadline, look).await?;

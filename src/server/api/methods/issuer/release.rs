@@ -15,7 +15,7 @@ use crate::{
             CallError, Priority,
             validate::{self, GrantKey},
         },
-        methods::{Backend, Method, propose::outcome_mismatch},
+        methods::{Backend, Execution, Method, propose::outcome_mismatch},
     },
     clock,
 };
@@ -38,7 +38,7 @@ impl Method for Release {
     async fn execute(
         backend: &Backend,
         key: &GrantKey,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let (outcome, header) = match backend.check_grants(&[key], deadline).await?.first() {
             Some(GrantState::Live) => {

@@ -14,7 +14,7 @@ use crate::api::{
         CallError, Priority,
         validate::{self, ValidatedRenewal},
     },
-    methods::{Backend, Method},
+    methods::{Backend, Execution, Method},
 };
 
 use super::{ended_message, grant_state::GrantState};
@@ -37,47 +37,12 @@ impl Method for Renew {
         (Self::PRIORITY, 1 + validated.len() / 2)
     }
 
+    /// An item has no outcome for a TTL above the caller's limit, because clients would take it for a lost lease. So
+    /// the call fails, but only after the other items are renewed.
     async fn execute(
         backend: &Backend,
         validated: &Self::Validated,
-        deadline: Instant,
-    ) -> Result<Self::Response, CallError> {
-        let keys: Vec<_> = validated.iter().map(|validated| &validated.key).collect();
-        let states = backend.check_grants(&keys, deadline).await?;
-        let live = validated
-            .iter()
-            .zip(&states)
-            .filter(|(_, state)| **state == GrantState::Live)
-            .map(|(validated, _)| validated.renewal)
-            .collect::<Vec<_>>();
-        let applied = if live.is_empty() {
-            Vec::new()
-        } else {
-            let has_claim = backend.has_claim(&live);
-            backend.renewals.renew(live, has_claim, deadline).await?
-        };
-        let mut applied = applied.into_iter();
-        let outcomes = validated.iter().zip(states).map(|(validated, state)| {
-            let outcome = match state {
-                GrantState::Live => applied.next().unwrap_or(RenewOutcome::Unknown),
-                GrantState::Ended(how) => RenewOutcome::Ended { how },
-                GrantState::Unknown => RenewOutcome::Unknown,
-            };
-            backend.renew_outcome(validated.key.token, outcome)
-        });
-        Ok(v1::RenewResponse {
-            outcomes: outcomes.collect(),
-            header: Some(backend.node.current_header()),
-        })
-    }
-
-    /// An item has no outcome for a TTL above the caller's limit, because clients would take it for a lost lease. So
-    /// the call fails, but only after the other items are renewed.
-    async fn execute_for(
-        backend: &Backend,
-        caller: &str,
-        validated: &Self::Validated,
-        deadline: Instant,
+        Execution { caller, deadline }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         if validated.iter().any(|one| one.renewal.ttl.is_some())
             && let Some(quota) = backend.admission.quota(caller)
@@ -87,14 +52,48 @@ impl Method for Renew {
             let others = validated.iter().enumerate();
             let others = others.filter(|(n, _)| !refused.contains(n));
             let others: Vec<_> = others.map(|(_, one)| one.clone()).collect();
-            Box::pin(Self::execute(backend, &others, deadline)).await?;
+            Box::pin(backend.renew(&others, deadline)).await?;
             return Err(failure.into());
         }
-        Self::execute(backend, validated, deadline).await
+        backend.renew(validated, deadline).await
     }
 }
 
 impl Backend {
+    async fn renew(
+        &self,
+        validated: &[ValidatedRenewal],
+        deadline: Instant,
+    ) -> Result<v1::RenewResponse, CallError> {
+        let keys: Vec<_> = validated.iter().map(|validated| &validated.key).collect();
+        let states = self.check_grants(&keys, deadline).await?;
+        let live = validated
+            .iter()
+            .zip(&states)
+            .filter(|(_, state)| **state == GrantState::Live)
+            .map(|(validated, _)| validated.renewal)
+            .collect::<Vec<_>>();
+        let applied = if live.is_empty() {
+            Vec::new()
+        } else {
+            let has_claim = self.has_claim(&live);
+            self.renewals.renew(live, has_claim, deadline).await?
+        };
+        let mut applied = applied.into_iter();
+        let outcomes = validated.iter().zip(states).map(|(validated, state)| {
+            let outcome = match state {
+                GrantState::Live => applied.next().unwrap_or(RenewOutcome::Unknown),
+                GrantState::Ended(how) => RenewOutcome::Ended { how },
+                GrantState::Unknown => RenewOutcome::Unknown,
+            };
+            self.renew_outcome(validated.key.token, outcome)
+        });
+        Ok(v1::RenewResponse {
+            outcomes: outcomes.collect(),
+            header: Some(self.node.current_header()),
+        })
+    }
+
     /// Returns whether one of the renewals is the first of a grant from the queue.
     fn has_claim(&self, renewals: &[Renewal]) -> bool {
         let look = |replica: &Replica| {

@@ -15,7 +15,7 @@ use fencepost_proto::{
 use crate::{
     api::{
         base::{CallError, Priority, validate},
-        methods::{Backend, Method, propose::outcome_mismatch},
+        methods::{Backend, Execution, Method, propose::outcome_mismatch},
     },
     clock,
 };
@@ -49,16 +49,7 @@ impl Method for Withdraw {
     async fn execute(
         backend: &Backend,
         withdraw: &ValidatedWithdraw,
-        deadline: Instant,
-    ) -> Result<Self::Response, CallError> {
-        Self::execute_for(backend, "", withdraw, deadline).await
-    }
-
-    async fn execute_for(
-        backend: &Backend,
-        caller: &str,
-        withdraw: &ValidatedWithdraw,
-        deadline: Instant,
+        Execution { caller, deadline }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let ValidatedWithdraw {
             leaving,

@@ -9,7 +9,7 @@ use fencepost_proto::{failure::Failure, v1};
 use crate::{
     api::{
         base::{CallError, validate},
-        methods::{Backend, Method},
+        methods::{Backend, Execution, Method},
     },
     clock,
 };
@@ -51,7 +51,7 @@ impl Method for ListContended {
     async fn execute(
         backend: &Backend,
         validated: &ValidatedContended,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let look = |replica: &Replica, now| page(replica, validated, now);
         let (header, page) = backend.node.read_current(deadline, look).await?;

@@ -9,7 +9,7 @@ use fencepost_proto::{failure::Failure, v1};
 use crate::{
     api::{
         base::{CallError, validate},
-        methods::{Backend, Method},
+        methods::{Backend, Execution, Method},
     },
     clock,
 };
@@ -70,7 +70,7 @@ impl Method for Describe {
     async fn execute(
         backend: &Backend,
         validated: &ValidatedDescribe,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let look = |replica: &Replica, now| page(replica, validated, now);
         let (header, page) = backend.node.read_current(deadline, look).await?;

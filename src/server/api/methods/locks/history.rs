@@ -12,7 +12,7 @@ use fencepost_proto::{
 use crate::{
     api::{
         base::{CallError, validate},
-        methods::{Backend, Method},
+        methods::{Backend, Execution, Method},
     },
     clock,
     history::{GrantSearch, GrantStart, PastGrant},
@@ -59,7 +59,7 @@ impl Method for History {
     async fn execute(
         backend: &Backend,
         wanted: &ValidatedHistory,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let look = |replica: &Replica, _| replica.machine().inspect(&wanted.resource).cloned();
         let (header, live) = backend.node.read_current(deadline, look).await?;

@@ -1,7 +1,5 @@
 //! `Locks.ListLocks`: held resources by name, with the lengths of their queues.
 
-use std::time::Instant;
-
 use fencepost_issuer::{LiveGrant, Replica};
 use fencepost_proto::{failure::Failure, v1};
 
@@ -12,7 +10,7 @@ use crate::{
             validate::{self, ValidatedList},
         },
         methods::{
-            Backend, Method,
+            Backend, Execution, Method,
             issuer::{grant_message, list_page},
         },
     },
@@ -34,7 +32,7 @@ impl Method for ListLocks {
     async fn execute(
         backend: &Backend,
         validated: &ValidatedList,
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let look = |replica: &Replica, now| {
             let lock = |live: LiveGrant<'_>| v1::Lock {

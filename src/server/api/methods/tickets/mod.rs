@@ -32,7 +32,7 @@ use fencepost_proto::{
 use crate::{
     api::{
         base::{CallError, validate},
-        methods::{Backend, Method, propose::outcome_mismatch},
+        methods::{Backend, Execution, Method, propose::outcome_mismatch},
     },
     clock,
 };
@@ -95,16 +95,7 @@ impl Method for Resume {
     async fn execute(
         backend: &Backend,
         resume: &ValidatedResume,
-        deadline: Instant,
-    ) -> Result<Self::Response, CallError> {
-        Self::execute_for(backend, "", resume, deadline).await
-    }
-
-    async fn execute_for(
-        backend: &Backend,
-        caller: &str,
-        resume: &ValidatedResume,
-        deadline: Instant,
+        Execution { caller, deadline }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let (theirs, ours) = (&resume.issuer, backend.node.issuer());
         if theirs.as_str() != ours {

@@ -1,12 +1,10 @@
 //! The current index of the cluster, after which a watch "from now on" starts.
 
-use std::time::Instant;
-
 use fencepost_proto::{failure::Failure, v1};
 
 use crate::api::{
     base::CallError,
-    methods::{Backend, Method},
+    methods::{Backend, Execution, Method},
 };
 
 /// A watch that another node forwards to the leader. The response is one progress mark behind a read
@@ -27,7 +25,7 @@ impl Method for CurrentIndex {
     async fn execute(
         backend: &Backend,
         (): &(),
-        deadline: Instant,
+        Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         backend.node.read_barrier(deadline).await?;
         let header = backend.node.current_header();
