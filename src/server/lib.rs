@@ -11,6 +11,13 @@
 //!
 //! [`store`] keeps data on disk, [`raft`] replicates it, [`api`] implements the gRPC services and
 //! [`node`] starts and stops everything.
+//!
+//! # Effects on your process
+//!
+//! - On Linux, this crate replaces libc's `sync_file_range` for the whole program with a function that calls `fdatasync`,
+//!   because sled's flushes would otherwise not be durable. Your own calls of that function then sync the whole file too.
+//! - The store wraps the panic hook when it first opens a directory, so that it can report sled's panics on damaged files as
+//!   errors. Your hook does not see those, or any panic on a `sled-io-*` thread. Set your hook before you start a node.
 
 pub mod access;
 pub mod api;

@@ -108,9 +108,9 @@ pub struct Config {
     pub cluster_setup: ClusterSetup,
     /// Interval between heartbeats of the leader.
     pub heartbeat: Duration,
-    /// Shortest election timeout.
+    /// Shortest random part of the election timeout.
     pub election_min: Duration,
-    /// Longest election timeout.
+    /// Fixed part of the election timeout, and also its longest random part.
     pub election_max: Duration,
     /// Maximum number of log entries between snapshots.
     pub snapshot_entries: u64,
@@ -138,7 +138,8 @@ pub struct Config {
     pub log_format: LogFormat,
     /// Log level or filters.
     pub log_level: String,
-    /// The value and source of each setting as given, for `--check`.
+    /// The value and source of each setting as given. `--check` prints them, and the node reads from here the settings
+    /// that have no field above, such as `avoid-leading`.
     pub raw_values: BTreeMap<&'static str, RawValue>,
 }
 

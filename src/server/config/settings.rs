@@ -262,16 +262,20 @@ pub const SETTINGS: &[Setting] = &[
         "TIME",
         Some("150ms"),
         TIMING,
-        "The shortest election timeout: how long a follower waits for a heartbeat before it \
-         starts an election. At least 30ms and three heartbeats, at most 60s.",
+        "The shortest random part of the election timeout. A follower that gets no heartbeat waits \
+         for --election-max, then for a random time between the two settings, and then starts an \
+         election: after 500 to 700ms by default. Use at least ten times the round-trip time \
+         between nodes, so that a late heartbeat causes no election. At least 30ms and three \
+         heartbeats, at most 60s.",
     ),
     value(
         "election-max",
         "TIME",
         Some("350ms"),
         TIMING,
-        "The longest election timeout. Each follower waits for a random time between the two. \
-         More than --election-min, at most 60s.",
+        "How long a follower stays with its leader after a heartbeat, and also the longest random \
+         time that it then waits before an election. So the election timeout is at most twice this \
+         value. More than --election-min, at most 60s.",
     ),
     value(
         "snapshot-entries",

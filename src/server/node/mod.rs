@@ -61,16 +61,17 @@ pub use process::run;
 #[cfg(feature = "simulation")]
 pub(crate) use process::run_on;
 
-/// How long a stopping leader tries to transfer leadership, in addition to the syncs of the election.
+/// How long a stopping leader tries to transfer leadership. It adds time for disk syncs and network round trips.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The syncs in a row until the next leader is known.
+/// How many consecutive disk syncs a transfer may need until the next leader is known.
 const TRANSFER_SYNCS: u32 = 10;
 
-/// And this many round trips, which leave time for a test of the links.
+/// How many network round trips a transfer may need, including the test of the successor's connections.
 const TRANSFER_ROUND_TRIPS: u32 = 24;
 
-/// The longest supported one. A whole stop must take less than the 30 s that systemd and Kubernetes allow.
+/// The longest supported round-trip time between nodes. It limits the time for a transfer, because the whole shutdown must
+/// take less than the 30 s that systemd and Kubernetes allow.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
 
 /// How long running calls may take to complete when a node stops.
@@ -95,8 +96,8 @@ pub struct Node {
     /// Starts the graceful shutdown of the client port.
     drain: CancellationToken,
     /// Task of the client port.
-    clients: JoinSet<Result<(), NodeError>>,
-    tasks: JoinSet<Result<(), NodeError>>,
+    clients: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 /// These methods return boxed futures, so that this crate compiles them. Each crate that awaits an `async fn` compiles
@@ -234,10 +235,7 @@ impl Node {
     /// Starts the tasks that watch the disk and reload the access file.
     fn spawn_file_tasks(&mut self, config: &Config, access: Option<AccessControl>) {
         let warnings = DiskWarnings::new(config, self.raft.clone(), Arc::clone(&self.store));
-        self.tasks.spawn(async move {
-            warnings.run().await;
-            Ok(())
-        });
+        self.tasks.spawn(async move { warnings.run().await });
         if let Some(access) = access {
             let reload = async move { match access.reload().await {} };
             self.tasks.spawn(reload);
@@ -251,15 +249,11 @@ impl Node {
         let tls = self.health_monitor.tls.clone();
         let tls = move |port| Some(tls.as_ref()?.port(port));
         let client_tls = tls(Port::Client);
-        self.clients.spawn(async move {
-            api::serve_on(client_tls, ports.client, api, json, health, drain).await;
-            Ok(())
-        });
+        let serving = api::serve_on(client_tls, ports.client, api, json, health, drain);
+        self.clients.spawn(serving);
         let raft = self.raft.clone();
-        self.tasks.spawn(async move {
-            raft.serve_peers_on(ports.peer).await;
-            Ok(())
-        });
+        self.tasks
+            .spawn(async move { raft.serve_peers_on(ports.peer).await });
         let probe = Arc::clone(&self.health_monitor);
         let connection_limit = probe.http_connections.clone();
         let http_tls = tls(Port::Http);
@@ -268,15 +262,10 @@ impl Node {
         });
         self.spawn_lease_tasks(&metrics);
         let (history, raft) = (Arc::clone(&self.history), self.raft.clone());
-        self.tasks.spawn(async move {
-            history::run(history, raft).await;
-            Ok(())
-        });
+        self.tasks.spawn(history::run(history, raft));
         let health_monitor = Arc::clone(&self.health_monitor);
-        self.tasks.spawn(async move {
-            health_monitor.run(reporter).await;
-            Ok(())
-        });
+        self.tasks
+            .spawn(async move { health_monitor.run(reporter).await });
     }
 
     /// Starts the tasks that expire leases, check their clock and manage waiting calls.
@@ -284,26 +273,15 @@ impl Node {
         let slews = SlewDetector::default().run(|slew| tracing::warn!("{slew}"));
         self.tasks.spawn(async move { match slews.await {} });
         let (raft, waits) = (self.raft.clone(), Arc::clone(&self.waits));
-        self.tasks.spawn(async move {
-            waits::report_open_calls(raft, waits).await;
-            Ok(())
-        });
+        self.tasks.spawn(waits::report_open_calls(raft, waits));
         let raft = self.raft.clone();
-        self.tasks.spawn(async move {
-            raft.probe_leader().await;
-            Ok(())
-        });
+        self.tasks.spawn(async move { raft.probe_leader().await });
         let (raft, waits) = (self.raft.clone(), Arc::clone(&self.waits));
         let counts = Arc::clone(metrics);
-        self.tasks.spawn(async move {
-            leader_tasks::run(raft, waits, counts).await;
-            Ok(())
-        });
+        self.tasks.spawn(leader_tasks::run(raft, waits, counts));
         let (raft, waits) = (self.raft.clone(), Arc::clone(&self.waits));
-        self.tasks.spawn(async move {
-            waits.announce_remote_grants(&raft).await;
-            Ok(())
-        });
+        self.tasks
+            .spawn(async move { waits.announce_remote_grants(&raft).await });
     }
 
     /// Returns the bound addresses.
@@ -334,16 +312,12 @@ impl Node {
                 Some(done) = self.clients.join_next() => done,
                 Some(done) = self.tasks.join_next() => done,
             };
-            match done {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => return error,
-                Err(error) => {
-                    return FatalError {
-                        kind: FatalKind::Raft,
-                        message: format!("a task of this node panicked: {error}"),
-                    }
-                    .into();
+            if let Err(error) = done {
+                return FatalError {
+                    kind: FatalKind::Raft,
+                    message: format!("a task of this node panicked: {error}"),
                 }
+                .into();
             }
         }
     }
