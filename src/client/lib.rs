@@ -112,7 +112,7 @@ mod withdraw;
 
 pub use fencepost_core::{grant, guard, id, limits, resource, sequencer, token};
 #[doc(hidden)]
-#[allow(deprecated, reason = "the paths of release 0fe82ac")]
+#[allow(deprecated, reason = "the paths of the first release")]
 pub use legacy::{client, fence, wire};
 
 pub use address::{Address, AddressError};

@@ -1,7 +1,6 @@
 //! `fencepost detach`: turns a grant into a ticket for another process.
 
 use std::env;
-use std::io::Write as _;
 
 use fencepost::{RenewOutcome, Renewal, Ticket};
 use fencepost_core::grant::Ttl;
@@ -89,20 +88,18 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     // If the ticket cannot be printed, the script must still be able to release the grant.
     caller.print(&console::escape_json(&ticket), &json)?;
     if holder::is_fixed(&holder, note.as_ref()) {
-        let _ = writeln!(
-            console::stderr(),
-            "fencepost: warning: another acquire as {holder} would take {} from the receiver of this ticket\n  \
+        let _ = console::warn([format!(
+            "another acquire as {holder} would take {} from the receiver of this ticket\n  \
              Use `fencepost acquire --no-take-over`, which gives each grant its own holder name.",
             grant.name()
-        );
+        )]);
     }
     let cluster = client.cluster_id().expect("a node has answered");
     let notes = GrantNotes::new(resource, token);
     if let Err(error) = notes.record_detached(cluster, &holder, lease, note) {
-        let _ = writeln!(
-            console::stderr(),
-            "fencepost: warning: a release of this grant would give the ticket up, because {error}"
-        );
+        let _ = console::warn([format!(
+            "a release of this grant would give the ticket up, because {error}"
+        )]);
     }
     Ok(())
 }

@@ -20,11 +20,11 @@ use crate::text::time::utc;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The result includes every grant that was acknowledged before the command started. The exit code is 0 for a \
-free resource, too.
+The read is linearizable: it reflects every change that the cluster confirmed before this command started. The \
+exit code is 0 whether the resource is held or free.
 
-A lock that has moved with a ticket keeps the name of its first holder. As long as it is renewed, a process \
-still uses it.
+A lock that was passed to another process with a ticket keeps the name of its first holder. So the lock may \
+still be in use although the process in that name has exited: check whether its lease is still being renewed.
 
 Example:
   fencepost inspect nightly-report")]

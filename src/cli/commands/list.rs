@@ -16,7 +16,8 @@ use crate::text::shell::quote;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-AGE is the time since the grant, and LEFT the time until its lease ends unless it is renewed.
+The column AGE shows how long ago the lock was granted. LEFT shows how soon its lease expires unless the holder \
+renews it.
 
 Examples:
   fencepost list

@@ -28,7 +28,8 @@ pub(crate) struct Args {
     token: Option<TokenValue>,
     #[command(flatten)]
     holder: holder::HolderOptions,
-    /// Give up this ticket from `fencepost detach`, unless it was resumed; - reads it from standard input
+    /// Release the lock of this ticket from `fencepost detach`, unless the ticket was already resumed; - reads
+    /// the ticket from standard input
     #[arg(long, conflicts_with_all = ["resource", "token"])]
     ticket: Option<String>,
 }

@@ -16,11 +16,11 @@ use crate::text::duration::{self, millis};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-After a renewal the lease lasts for the whole TTL again. The token does not change. Renew after a third of \
-the TTL, to leave time for retries.
+Restarts the lease, so that it lasts for the whole TTL again. The token does not change. Renew when a third of \
+the TTL has passed, to leave time for retries.
 
-Rely only on the shortest --ttl of all renewals of a grant, even of those that failed: a delayed renewal can \
-arrive after a later one, and shorten the lease again.
+If you renew a lock with different values of --ttl, assume that the shortest one applies, even if that renewal \
+reported a failure. A delayed request can arrive after a later one, and shorten the lease again.
 
 Examples:
   fencepost renew nightly-report 65547

@@ -12,9 +12,9 @@ use crate::text::duration;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Shows the cluster as the leader sees it, or as any other node does if there is no leader. With a single \
-endpoint, shows it as that node does. Without a quorum the command still prints the status, and exits with \
-code 4. `fencepost cluster status` shows the state of each node.
+Shows the leader's view of the cluster, or another node's view if there is no leader. If you give a single \
+endpoint, it shows the view of that node. If the cluster has no quorum, the command still prints the status, but \
+exits with code 4. To see the state of every node, use `fencepost cluster status`.
 
 Examples:
   fencepost status

@@ -1,6 +1,5 @@
 //! How `acquire` and `resume` hand a new grant to the script.
 
-use std::io::Write as _;
 use std::time::Duration;
 
 use fencepost::AcquiredGrant;
@@ -23,11 +22,10 @@ pub(crate) fn note(caller: &Caller, grant: &AcquiredGrant, ttl: Duration, is_uni
     if let Err(error) = &noted
         && is_unique
     {
-        let _ = writeln!(
-            console::stderr(),
-            "fencepost: warning: renew and release need --holder {}, because {error}",
+        let _ = console::warn([format!(
+            "renew and release need --holder {}, because {error}",
             quote(grant.holder.as_str())
-        );
+        )]);
     }
     noted.is_ok()
 }

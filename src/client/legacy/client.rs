@@ -1,4 +1,4 @@
-//! The client, with the names of release 0fe82ac.
+//! The client, with the names of the first release.
 
 use std::ops::Deref;
 use std::pin::Pin;

@@ -24,14 +24,16 @@ use crate::text::duration;
 use crate::text::shell::quote;
 
 const AFTER_HELP: &str = "\
-Prints the fencing token of the grant. Send the token with every write, so that the resource can refuse late \
-writes of earlier holders.
+Acquires the lock and prints its fencing token. Send the token with every write, so that the resource can refuse \
+late writes of earlier holders. The lock expires after --ttl unless you run `fencepost renew`. To have it \
+renewed and released for you, use `fencepost hold`.
 
 If another holder has the resource, the command exits with code 3. With --wait it waits in a queue instead, \
 first come, first served; Ctrl-C leaves the queue.
 
-Without --no-take-over, a holder that acquires its resource again replaces its own grant and gets a higher \
-token. Commands with the same parent process, as under `xargs -P`, are one holder by default.
+Use --no-take-over in scripts. Without it, a holder that already has the lock acquires it again with a higher \
+token. By default, commands with the same parent process count as one holder, so parallel jobs under `xargs -P` \
+would take the lock from each other.
 
 Examples:
   fencepost acquire nightly-report --no-take-over
@@ -48,8 +50,8 @@ pub(crate) struct Args {
     #[command(flatten)]
     holder: holder::HolderOptions,
 
-    /// Never replace a grant, not even one of the same holder: adds a random suffix to the holder's name. The
-    /// same script can renew and release the grant without knowing the suffix
+    /// Never take the lock from an earlier command, even one with the same holder name. This adds a random suffix
+    /// to the name; the same script can renew and release the lock without knowing the suffix
     #[arg(long, conflicts_with = "request_id")]
     no_take_over: bool,
 
@@ -68,7 +70,7 @@ pub(crate) struct Args {
     quiet: bool,
 
     /// Retry an earlier request, whose id was printed with its error; the request takes effect at most once
-    /// (with --wait, a request that has lost its position is sent again with a new id)
+    /// (with --wait, a request that has lost its place in the queue is sent again with a new id)
     #[arg(long, value_name = "ID")]
     request_id: Option<RequestKey>,
 }

@@ -1,6 +1,5 @@
 //! Warns if a grant has replaced another one with the same default name. Two parallel jobs may then both run.
 
-use std::io::Write as _;
 use std::time::Duration;
 
 use fencepost::{AcquiredGrant, Change, Client, Cursor, WatchOptions};
@@ -16,12 +15,11 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(2);
 pub(super) async fn warn(client: &Client, grant: &AcquiredGrant, lease: Duration) {
     let timeout = TIMEOUT_MAX.min(lease / 10);
     if let Ok(Some(token)) = tokio::time::timeout(timeout, superseded(client, grant)).await {
-        let _ = writeln!(
-            console::stderr(),
-            "fencepost: warning: took {} over from an earlier command of the same parent process (token {token}), whose \
+        let _ = console::warn([format!(
+            "took {} over from an earlier command of the same parent process (token {token}), whose \
              job may still run\n  Use --no-take-over to be refused instead, or --holder to take over on purpose.",
             quote(grant.resource.as_str())
-        );
+        )]);
     }
 }
 

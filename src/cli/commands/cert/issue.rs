@@ -157,12 +157,11 @@ fn warn_if_ca_ends_first(
     let wanted = now + Duration::days(days);
     if let Some(CaDate { at, ca }) = end.filter(|end| end.at.date() < wanted.date()) {
         // The certificate exists, whether or not the warning can be shown.
-        let _ = writeln!(
-            console::stderr(),
-            "fencepost: warning: the certificate is valid only until {}, not for {days} days, because that is the end \
+        let _ = console::warn([format!(
+            "the certificate is valid only until {}, not for {days} days, because that is the end \
              of its CA {ca}\n  Replace the CA as docs/securing-a-cluster.md shows.",
             date(at)
-        );
+        )]);
     }
     Ok(())
 }

@@ -31,15 +31,16 @@ use crate::output::node::print;
 use crate::text::shell;
 
 const AFTER_HELP: &str = "\
-Clients connect to node 1 on 127.0.0.1:7100, to node 2 on 7101 and so on, which are the default endpoints of \
-the client commands. Peer ports are 100 higher, HTTP ports 200 higher. If a port is busy, a new cluster uses \
-other ports and prints them. An existing cluster always keeps its ports.
+Node 1 listens for clients on 127.0.0.1:7100, node 2 on port 7101, and so on. The other commands use these \
+endpoints by default. A node's peer port is 100 higher than its client port, and its HTTP port 200 higher. If a \
+port is busy, a new cluster chooses other ports and prints them. An existing cluster always keeps its ports.
 
-In a container, use --listen 0.0.0.0:7100, and publish this port under any number. Node 1 then serves all \
-clients, and the other ports stay on 127.0.0.1. The nodes advertise 127.0.0.1:0, which keeps clients at their \
-endpoint. With --tls, that endpoint must name localhost or 127.0.0.1.
+In a container, use --listen 0.0.0.0:7100, and map any port of the host to it. Node 1 then serves all clients, \
+and the other ports stay on 127.0.0.1. The nodes advertise the address 127.0.0.1:0, which tells clients to keep \
+using their endpoint instead of connecting to the leader. With --tls, clients must connect to localhost or \
+127.0.0.1.
 
-The data stays in the directory, and the next start continues with it. Ctrl-C stops the cluster.
+Ctrl-C stops the cluster. Its data stays in --dir, so the next start continues with the same cluster.
 
 Examples:
   fencepost dev                        # three nodes, data in ./fencepost-dev

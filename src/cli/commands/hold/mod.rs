@@ -52,40 +52,47 @@ use crate::text::duration;
 pub(crate) const HELPER: &str = "hold-helper";
 
 const AFTER_HELP: &str = "\
-fencepost renews the lease while the command runs, and releases the resource when the command ends. The \
-command gets FENCEPOST_RESOURCE, FENCEPOST_TOKEN and FENCEPOST_ISSUER in its environment, and all three as \
-JSON in FENCEPOST_SEQUENCER. It should send the token with every write: only a guard at the resource can \
-stop a late write.
+fencepost acquires the lock, renews its lease while the command runs, and releases it when the command ends. The \
+command gets FENCEPOST_RESOURCE, FENCEPOST_TOKEN and FENCEPOST_ISSUER in its environment, and all three as JSON \
+in FENCEPOST_SEQUENCER. It should send the token with every write: a paused process can outlive its lease, and \
+only a check of the token at the resource can stop its late write.
 
 With several resources, the command runs only while it has all of them. It gets a JSON array in \
 FENCEPOST_SEQUENCERS instead of the variables above.
 
-With --slots N, up to N commands run at once. Each holds one of the resources RESOURCE/slots/0 and so on, and \
-its token fences only earlier holders of this slot.
+With --slots N, the resource is a semaphore, and up to N commands run at once. Each command holds one slot, such \
+as RESOURCE/slots/0. Its token protects against earlier holders of that slot, but not against the other slots.
 
-With --resume, the command runs under the lock of a ticket from `fencepost detach` or from a client library, \
-with a new token. Of all who resume one ticket, at most one runs. A refusal does not mean that the work is done. \
-The ticket stays valid if the command is missing or not executable, but not if the command runs and fails.
+With --resume, the command takes over a lock from another process, and gets a new token. That process creates \
+the ticket with `fencepost detach` or a client library. If several processes resume the same ticket, at most one \
+runs its command. A refused ticket does not mean that the work is done: it may have expired, or its worker may \
+have failed. The ticket stays valid if the command is missing or not executable, but not if the command runs and \
+fails.
 
 If the lease cannot be renewed, the command gets SIGTERM (--grace before the lease ends) and then SIGKILL, \
 before another holder can acquire the resource. If the lease was revoked, it gets SIGKILL immediately.
 
-A command that hangs or is stopped keeps the lock, so give a job --at-most. The command then gets SIGTERM \
---grace before this time is over, and SIGKILL when it is over, and fencepost releases the resource.
+A command that hangs or is suspended keeps the lock, because fencepost goes on renewing it. Use --at-most to set \
+a time limit. The command gets SIGTERM shortly before the limit (see --grace) and SIGKILL at the limit, and \
+fencepost then releases the lock.
 
-fencepost forwards its signals to the command, except those that are ignored, as under nohup. When the \
-command ends, fencepost also ends the processes that it has left behind, except daemons.
+fencepost forwards the signals that it receives to the command, except ignored ones, such as SIGHUP under nohup. \
+When the command exits, fencepost ends any processes that the command has left running, except daemons.
 
-On macOS, fencepost can end only the process group of the command. A process that leaves this group, as \
-those below `timeout` in a script do, keeps running without the lock.
+On macOS, fencepost can end only the command's process group. A process that leaves this group, such as one that \
+a script starts with `timeout`, keeps running without the lock.
 
-A job that several machines start at the same time needs --at-least: otherwise a machine whose clock is late \
-runs a short job again.
+If several machines start a job on the same schedule, use --at-least. Otherwise a short job can finish before a \
+machine with a late clock starts it, and so run twice.
 
-Exit codes: that of the command, or 128 + the signal that ended it. fencepost itself exits with 121 if \
-processes of the command could not be ended, 122 if the cluster is unavailable, 123 if the resource was not \
-granted (in both cases the command did not run), 124 if the command was ended because the lease was lost \
-or --at-most was reached, 125 after any other error, 126 if the command cannot be run, 127 if the command was not found.
+Exit codes: that of the command, or 128 + the signal that ended it. fencepost itself exits with:
+  121  Some processes of the command could not be ended.
+  122  The cluster is unavailable. The command did not run.
+  123  The lock was not granted. The command did not run.
+  124  The command was ended because the lease was lost or --at-most was reached.
+  125  Any other error occurred.
+  126  The command cannot be run.
+  127  The command was not found.
 
 Examples:
   fencepost hold nightly-report -- ./run-report
@@ -124,8 +131,8 @@ pub(crate) struct Args {
     #[arg(long, short = 'H', env = "FENCEPOST_HOLDER", value_name = "NAME")]
     holder: Option<Holder>,
 
-    /// Use the name without a suffix: if an earlier command with --take-over and the same name still holds the
-    /// resource, this one gets it, and the earlier one is killed when it notices
+    /// Use the holder's name without a random suffix. If an earlier command with --take-over and the same name
+    /// still holds the lock, this command takes it, and the earlier one is killed when it notices the loss
     #[arg(long, requires = "holder")]
     take_over: bool,
 
@@ -145,7 +152,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
     at_least: Option<Ttl>,
 
-    /// End the command and release the resource after this long, 100ms to 365days; the wait does not count
+    /// End the command and release the resource after this long, 100ms to 365days; time in the queue does not count
     #[arg(long, value_name = "DURATION", value_parser = maximum::parse, allow_hyphen_values = true)]
     at_most: Option<Duration>,
 
@@ -154,8 +161,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "CODE")]
     conflict_exit_code: Option<u8>,
 
-    /// Time between SIGTERM and the end of the lease, less than half of the TTL and of --at-most [default: a
-    /// sixth of the shorter one, at most 5s]
+    /// How long before the end of the lease or of --at-most the command gets SIGTERM; must be less than half of
+    /// both the TTL and --at-most [default: a sixth of the shorter one, at most 5s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
 

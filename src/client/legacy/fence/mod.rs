@@ -1,4 +1,4 @@
-//! The guards, with the names of release 0fe82ac.
+//! The guards, with the names of the first release.
 
 #[cfg(feature = "fence-sqlite")]
 pub mod sqlite;

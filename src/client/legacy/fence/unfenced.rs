@@ -1,4 +1,4 @@
-//! Calls that cannot be guarded, with the names of release 0fe82ac.
+//! Calls that cannot be guarded, with the names of the first release.
 
 use std::fmt;
 use std::ops::Deref;

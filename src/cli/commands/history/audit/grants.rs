@@ -113,7 +113,7 @@ impl<'a> Grants<'a> {
         }
     }
 
-    /// Returns a token that belongs to two grants. Clusters of `0fe82ac` all start with the same tokens.
+    /// Returns a token that belongs to two grants. Clusters of the first release all start with the same tokens.
     pub(super) fn reused_token(&self) -> Option<u64> {
         self.reused_token
     }
