@@ -6,7 +6,6 @@
 mod alerts;
 mod documents;
 mod exit_codes;
-mod failure_kinds;
 mod imports;
 mod installed_manual;
 mod layout;

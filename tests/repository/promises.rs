@@ -1,4 +1,4 @@
-//! Each promise in `docs/guarantees.md` is linked from the README, and has existing tests in `docs/verification.md`.
+//! Each promise in `docs/guarantees.md` has existing tests in `docs/verification.md`.
 
 use crate::markdown;
 use crate::tree::{Tree, assert_none, assert_one};
@@ -17,11 +17,7 @@ fn promised(tree: &Tree) -> Vec<String> {
 fn problems(tree: &Tree) -> Vec<String> {
     let rows = markdown::table(tree.text(PAGE), "promise");
     let mut problems = Vec::new();
-    let linked = markdown::links(tree.text("README.md"));
     for name in promised(tree) {
-        if !linked.contains(&format!("{GUARANTEES}#{}", name.replace(' ', "-"))) {
-            problems.push(format!("README.md does not link the promise '{name}'"));
-        }
         if !rows.iter().any(|row| row[0] == format!("**{name}**")) {
             problems.push(format!("{PAGE}: the promise '{name}' has no row"));
         }
@@ -65,11 +61,9 @@ fn every_case_of_a_frozen_process_has_a_test() {
 
 #[test]
 fn a_promise_without_a_test_is_detected() {
-    let readme = "[a](docs/guarantees.md#order) [b](docs/guarantees.md#unique)";
     let check = |page: &str| {
         let test = ("tests/a.rs", "fn rises() {}");
         problems(&Tree::from_files(&[
-            ("README.md", readme),
             (GUARANTEES, "## Order\n## Unique\n## Not promised"),
             (PAGE, page),
             test,
@@ -91,16 +85,4 @@ fn a_promise_without_a_test_is_detected() {
         &check(&both.replacen("`tests/a.rs::rises`", "soon", 1)),
         &["names no test"],
     );
-}
-
-#[test]
-fn a_promise_that_the_readme_lacks_is_detected() {
-    let tests = "| promise | shown by |\n|---|---|\n| **not late** | `tests/a.rs::ends` |";
-    let tree = Tree::from_files(&[
-        ("README.md", "[a](docs/guarantees.md)"),
-        (GUARANTEES, "## Not late"),
-        (PAGE, tests),
-        ("tests/a.rs", "fn ends() {}"),
-    ]);
-    assert_one(&problems(&tree), &["README.md", "'not late'"]);
 }

@@ -192,7 +192,7 @@ impl Caller {
         self.print("", &json).err().unwrap_or(failure)
     }
 
-    /// Reports a failure that the command has found in a response. `kind` is one of those in [`FailedJson::new`].
+    /// Reports a failure that the command has found in a response. `kind` is one of those in [`kind_name`].
     pub(crate) fn report_failure(&self, kind: &'static str, failure: Failure) -> Failure {
         if self.output == OutputFormat::Human {
             return failure;
@@ -360,19 +360,7 @@ impl<'a> FailedJson<'a> {
     fn new(error: &Error, next: &'a NextStep) -> Self {
         Self {
             outcome: "failed",
-            kind: match error.kind() {
-                ErrorKind::Invalid { .. } => "invalid",
-                ErrorKind::RequestIdReused => "request_id_reused",
-                ErrorKind::NoSuchNode => "no_such_node",
-                ErrorKind::Refused => "refused",
-                ErrorKind::Denied => "denied",
-                ErrorKind::Exhausted => "exhausted",
-                ErrorKind::Unavailable => "unavailable",
-                ErrorKind::UnknownOutcome | ErrorKind::TooOld => "unknown_outcome",
-                ErrorKind::HistoryLost { .. } => "history_lost",
-                ErrorKind::ClusterMismatch(_) => "cluster_mismatch",
-                _ => "bad_answer",
-            },
+            kind: kind_name(error.kind()),
             message: error.to_string(),
             may_retry: error.may_retry(),
             can_have_had_effect: error.can_have_had_effect(),
@@ -384,5 +372,61 @@ impl<'a> FailedJson<'a> {
                 ""
             },
         }
+    }
+}
+
+/// Returns the value of `kind` in the JSON of a failed command.
+fn kind_name(kind: &ErrorKind) -> &'static str {
+    match kind {
+        ErrorKind::Invalid { .. } => "invalid",
+        ErrorKind::RequestIdReused => "request_id_reused",
+        ErrorKind::NoSuchNode => "no_such_node",
+        ErrorKind::Refused => "refused",
+        ErrorKind::Denied => "denied",
+        ErrorKind::Exhausted => "exhausted",
+        ErrorKind::Unavailable => "unavailable",
+        ErrorKind::UnknownOutcome | ErrorKind::TooOld => "unknown_outcome",
+        ErrorKind::HistoryLost { .. } => "history_lost",
+        ErrorKind::ClusterMismatch(_) => "cluster_mismatch",
+        _ => "bad_answer",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fencepost::{ClusterMismatch, ErrorKind};
+    use fencepost_core::grant::ClusterId;
+
+    use super::kind_name;
+
+    #[test]
+    fn the_manual_lists_the_kinds_of_failure() {
+        let kinds = [
+            ErrorKind::Invalid {
+                field: String::new(),
+                limit: String::new(),
+            },
+            ErrorKind::RequestIdReused,
+            ErrorKind::NoSuchNode,
+            ErrorKind::Refused,
+            ErrorKind::Denied,
+            ErrorKind::Exhausted,
+            ErrorKind::Unavailable,
+            ErrorKind::UnknownOutcome,
+            ErrorKind::HistoryLost { oldest: None },
+            ErrorKind::ClusterMismatch(Box::new(ClusterMismatch {
+                first: ClusterId::new(1),
+                first_endpoint: None,
+                second: ClusterId::new(2),
+                second_endpoint: "127.0.0.1:7100".parse().unwrap(),
+            })),
+            ErrorKind::BadAnswer,
+        ];
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/command-line.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let (_, table) = page.split_once("\n| kind |").unwrap();
+        let rows = table.lines().skip(2).take_while(|row| row.starts_with('|'));
+        let documented: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
+        assert_eq!(documented, kinds.each_ref().map(kind_name));
     }
 }
