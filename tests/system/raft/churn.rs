@@ -13,8 +13,8 @@ use fencepost_testing::{
 };
 
 use crate::{
-    harness::{Cluster, NodeSetup, acquire, token},
-    membership::{add_and_promote, deadline_in_10s},
+    harness::{Cluster, NodeSetup, acquire, deadline_in_10s, token},
+    membership::add_and_promote,
 };
 
 /// The steps of one run, and the number of runs. `FENCEPOST_CHURN_RUNS` overrides the latter.

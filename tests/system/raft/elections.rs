@@ -6,7 +6,9 @@ use fencepost_server::raft::{ProposeError, ReadError, Role, Timing};
 use fencepost_testing::{proxy::Proxy, waiting::wait_until};
 use tokio::net::TcpListener;
 
-use crate::harness::{Cluster, Node, NodeSetup, acquire, addresses, holds_for, setups, token};
+use crate::harness::{
+    Cluster, Node, NodeSetup, acquire, addresses, deadline_in_10s, holds_for, setups, token,
+};
 
 #[tokio::test]
 async fn a_new_leader_grants_higher_tokens_than_the_killed_one() {
@@ -284,8 +286,4 @@ async fn elections_are_counted_and_leadership_can_be_watched() {
     assert_eq!(led.leader.unwrap().client_address, "client-of-1");
     assert!(node.raft.elections() >= 1);
     assert!(led.term >= 1);
-}
-
-fn deadline_in_10s() -> Instant {
-    Instant::now() + Duration::from_secs(10)
 }

@@ -316,6 +316,10 @@ pub(crate) fn acquire(resource: &str, holder: &str) -> Command {
     })
 }
 
+pub(crate) fn deadline_in_10s() -> Instant {
+    Instant::now() + Duration::from_secs(10)
+}
+
 /// The token that an acquire was granted.
 pub(crate) fn token(committed: &AppliedCommand) -> Token {
     match &committed.outcome {

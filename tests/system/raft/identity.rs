@@ -1,15 +1,13 @@
 //! A node with the wrong identity gets no votes and no log entries, and reports what to do.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fencepost_server::raft::{Bootstrap, FatalKind};
 use fencepost_testing::waiting::wait_until;
 
-use crate::harness::{Cluster, NodeSetup, acquire, addresses, blank_disk, free_address, token};
-
-fn deadline_in_10s() -> Instant {
-    Instant::now() + Duration::from_secs(10)
-}
+use crate::harness::{
+    Cluster, NodeSetup, acquire, addresses, blank_disk, deadline_in_10s, free_address, token,
+};
 
 #[tokio::test]
 async fn a_wiped_node_cannot_come_back_under_its_old_id() {

@@ -9,11 +9,7 @@ use fencepost_core::limits::MEMBERS_MAX;
 use fencepost_server::raft::{ChangeError, Role, Timing};
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 
-use crate::harness::{Cluster, Node, NodeSetup, acquire, token};
-
-pub(crate) fn deadline_in_10s() -> Instant {
-    Instant::now() + Duration::from_secs(10)
-}
+use crate::harness::{Cluster, Node, NodeSetup, acquire, deadline_in_10s, token};
 
 /// Waits until a killed node has missed some heartbeats. Its last replies can arrive after `kill`, which does not wait for
 /// the node's thread, and the leader would count it as alive.

@@ -1,9 +1,6 @@
 //! Reports of open waiting calls reach the leader complete, and the sender learns whether they were recorded.
 
-use std::{
-    sync::atomic::Ordering,
-    time::{Duration, Instant},
-};
+use std::sync::atomic::Ordering;
 
 use fencepost_core::limits::WAITING_CALLS_MAX;
 use fencepost_issuer::RequestKey;
@@ -11,10 +8,10 @@ use fencepost_server::{
     peer_v1::{Envelope, VouchRequest, peer_client::PeerClient},
     raft::{OpenCall, ReportOpenCallsError},
 };
-use fencepost_testing::waiting::wait_until;
+use fencepost_testing::ports;
 use tonic::Code;
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, deadline_in_10s};
 
 fn open_calls(count: usize) -> Vec<OpenCall> {
     (0..count)
@@ -23,10 +20,6 @@ fn open_calls(count: usize) -> Vec<OpenCall> {
             attempt: u32::try_from(n).unwrap(),
         })
         .collect()
-}
-
-fn deadline_in_10s() -> Instant {
-    Instant::now() + Duration::from_secs(10)
 }
 
 #[tokio::test]
@@ -80,10 +73,7 @@ async fn open_calls_that_the_leader_did_not_record_are_an_error() {
     // Without the third node there is no new leader, so the follower still contacts the dead one.
     cluster.kill(followers[1]);
     let dead_leader = cluster.kill(leader);
-    wait_until("the leader's port is closed", || {
-        std::net::TcpStream::connect(&dead_leader.address).is_err()
-    })
-    .await;
+    ports::wait_until_free(dead_leader.address.parse().unwrap()).await;
     let sent = cluster.nodes[&followers[0]]
         .raft
         .report_open_calls(&one, deadline_in_10s());

@@ -7,9 +7,9 @@ use std::{
 
 use bytes::Bytes;
 use fencepost_server::raft::{ForwardError, ForwardedCall, ProposeError, ReadError};
-use fencepost_testing::waiting::wait_until;
+use fencepost_testing::{ports, waiting::wait_until};
 
-use crate::harness::{Cluster, acquire, token};
+use crate::harness::{Cluster, acquire, deadline_in_10s, token};
 
 #[tokio::test]
 async fn a_follower_refuses_a_proposal_and_names_the_leader() {
@@ -132,10 +132,7 @@ async fn forwarding_to_a_dead_leader_has_no_effect() {
     // Without the third node there is no new leader, so the hint stays.
     cluster.kill(followers[1]);
     let dead_leader = cluster.kill(leader);
-    wait_until("the leader's port is closed", || {
-        std::net::TcpStream::connect(&dead_leader.address).is_err()
-    })
-    .await;
+    ports::wait_until_free(dead_leader.address.parse().unwrap()).await;
     let left = &cluster.nodes[&followers[0]];
     let call = ForwardedCall {
         method: "/x.Y/Z".to_owned(),
@@ -217,8 +214,4 @@ async fn too_many_proposals_at_once_are_refused_without_an_effect() {
         token(&one.await.unwrap().unwrap());
     }
     token(&leader.propose(&acquire("one-more", "a")).await.unwrap());
-}
-
-fn deadline_in_10s() -> Instant {
-    Instant::now() + Duration::from_secs(10)
 }

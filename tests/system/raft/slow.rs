@@ -9,7 +9,7 @@ use fencepost_testing::{
 };
 
 use crate::{
-    harness::{Cluster, NodeSetup, acquire, addresses, holds_for, token},
+    harness::{Cluster, NodeSetup, acquire, addresses, deadline_in_10s, holds_for, token},
     snapshots::grant,
 };
 
@@ -23,10 +23,6 @@ const TIMING: Timing = Timing {
     election_min: Duration::from_millis(600),
     election_max: Duration::from_millis(1_400),
 };
-
-fn deadline_in_10s() -> Instant {
-    Instant::now() + Duration::from_secs(10)
-}
 
 /// Three nodes. Those in `linked` are behind slow links, and do not lead.
 async fn with_slow_links(

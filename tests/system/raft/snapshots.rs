@@ -16,7 +16,7 @@ use futures_util::{StreamExt, stream};
 use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
-    harness::{Cluster, Node, NodeSetup, acquire, token},
+    harness::{Cluster, Node, NodeSetup, acquire, deadline_in_10s, token},
     scripted_peer::{IMPOSSIBLE, Replies, ScriptedPeer, SnapshotCall},
 };
 
@@ -24,10 +24,6 @@ const SMALL: SnapshotPolicy = SnapshotPolicy {
     entries: 100,
     bytes: 1 << 30,
 };
-
-fn deadline_in_10s() -> Instant {
-    Instant::now() + Duration::from_secs(10)
-}
 
 fn snapshot_index(node: &Node) -> u64 {
     node.status().snapshot.map_or(0, |at| at.index)
