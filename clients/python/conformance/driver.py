@@ -257,7 +257,7 @@ class Driver:
         await self.style.renew_ticket(ticket)
         emit("ticket_renewed", id=id)
 
-    async def ticket_of(self, id: str, resource: str, owner: str) -> None:
+    async def ticket_of(self, id: str, resource: str, owner: str, **_: object) -> None:
         emit("ticket_found", id=id, ticket=await self.style.ticket_of(resource, owner))
 
     async def move_at_most(self, id: str, at_most_ms: int) -> None:

@@ -15,14 +15,18 @@ import fencepost
 # Longer than the difference between the clocks plus the delay in the broker's queue, and shorter
 # than the period by as much.
 AT_LEAST = float(os.environ.get("AT_LEAST", "30"))
+# How long a stuck job keeps the lock. Use the same value for schedulers and workers.
+AT_MOST = float(os.environ.get("AT_MOST", "600"))
 
 app = Celery("celery_job")
 app.conf.beat_schedule = {"report": {"task": "celery_job.report", "schedule": crontab()}}
 client = fencepost.Client()
 
 
-@app.task
-@client.locked("jobs/report", at_least=AT_LEAST, at_most=600, skip_if_busy=True)
+# The loss of the lock interrupts nothing. Without `time_limit`, which needs Celery's default pool,
+# stuck jobs would occupy one worker process after the other.
+@app.task(time_limit=AT_MOST + 5)
+@client.locked("jobs/report", at_least=AT_LEAST, at_most=AT_MOST, skip_if_busy=True)
 def report() -> int:
     lease = fencepost.current_lease()
     print("writing the report with token", lease.token)

@@ -1,5 +1,7 @@
 """A request locks a dataset, and a Celery task takes over the lock and commits its work once.
 
+After a temporary error, the task detaches again, so the lock stays until its retry.
+
 Celery can deliver a task twice, and a worker can die in the middle of it. At most one worker
 resumes the ticket. A refusal does not say whether that worker has finished, so the task records its
 completion in its fenced transaction. Without this record, a refused worker takes the lock anew.
@@ -15,10 +17,11 @@ DATABASE_URL:
 
 import os
 import uuid
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 
 import psycopg
-from celery import Celery
+from celery import Celery, Task
 
 import fencepost
 from fencepost.guard import StaleTokenError, create_table_sql
@@ -28,26 +31,36 @@ from fencepost.guard.dbapi import fenced
 KEEP = 600
 # How long the lock of a dead worker stays.
 TTL = float(os.environ.get("TTL", "30"))
-# How long a stuck worker keeps the lock.
-AT_MOST = 3600
-# The gRPC codes of an outage or an overload: CANCELLED, UNKNOWN, DEADLINE_EXCEEDED,
-# RESOURCE_EXHAUSTED, INTERNAL and UNAVAILABLE. No retry helps with others, such as a denied access.
-TEMPORARY_CODES = (1, 2, 4, 8, 13, 14)
-# Each try of a task has a new token, so it may also follow a stale one.
+# How long a stuck task keeps the lock. Celery then kills its process, and the task has failed.
+# Set it for senders too, because Celery puts their time limit into the message.
+AT_MOST = float(os.environ.get("AT_MOST", "3600"))
+# PostgreSQL ends a transaction that is idle for so long, or a frozen worker would block the next.
+# Choose more than your work ever takes between two statements.
+IDLE_TIMEOUT = int(os.environ.get("IDLE_TIMEOUT", "30"))
+# When Redis delivers the tasks of a dead machine again. Celery's default is an hour. A task that
+# runs for longer gets a duplicate, which waits for it.
+VISIBILITY_TIMEOUT = int(os.environ.get("VISIBILITY_TIMEOUT", "300"))
+# The longest pause before a retry. It must be well below KEEP.
+RETRY_DELAY_MAX = 60
+# Add those of your work. Each try has a new token, so it may also follow a stale one.
 TEMPORARY_ERRORS = (
     ConnectionError,
-    fencepost.LeaseLostError,
-    fencepost.NotAcquiredError,
     StaleTokenError,
     psycopg.OperationalError,
+    psycopg.errors.IdleInTransactionSessionTimeout,
 )
 
 app = Celery("celery_ticket")
+app.conf.broker_transport_options = {"visibility_timeout": VISIBILITY_TIMEOUT}
 client = fencepost.Client()
 
 
 def connect() -> psycopg.Connection:
-    return psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
+    db = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
+    db.execute(f"SET idle_in_transaction_session_timeout = '{IDLE_TIMEOUT}s'")
+    # This limits the wait for a worker that is stuck within a statement.
+    db.execute(f"SET lock_timeout = '{IDLE_TIMEOUT + 20}s'")
+    return db
 
 
 def create_tables() -> None:
@@ -59,50 +72,80 @@ def create_tables() -> None:
 
 
 def request_rebuild(dataset: int) -> None:
-    """Raises `NotAcquiredError` while another rebuild of the dataset is queued or running."""
+    """Raises `NotAcquiredError` while another rebuild has the lock, also between its retries."""
     with client.hold(f"datasets/{dataset}") as lease:
         ticket = lease.detach(keep=KEEP)
-    try:
+    with released_on_error(ticket):
         rebuild.delay(str(uuid.uuid4()), dataset, ticket)
+
+
+@app.task(
+    bind=True,
+    max_retries=None,
+    # These two make Celery deliver the task again if its worker dies.
+    acks_late=True,
+    reject_on_worker_lost=True,
+    # The loss of the lock interrupts nothing. This limit needs Celery's default pool, prefork.
+    time_limit=AT_MOST + 5,
+)
+def rebuild(task: Task, job: str, dataset: int, ticket: str) -> None:
+    with ExitStack() as stack:
+        lease = None
+        try:
+            if lease := take_lock(stack, job, dataset, ticket):
+                commit_once(job, dataset, lease)
+                # The fence has admitted the work, so a later loss does not matter.
+                with suppress(fencepost.LeaseLostError):
+                    stack.close()
+        except Exception as error:
+            if not is_temporary(error):
+                raise
+            if lease:
+                # If this fails, the retry has a used ticket, and takes the lock anew.
+                with suppress(fencepost.FencepostError):
+                    ticket = lease.detach(keep=KEEP)
+            delay = min(2**task.request.retries, RETRY_DELAY_MAX)
+            with released_on_error(ticket):
+                retry = task.retry([job, dataset, ticket], exc=error, countdown=delay, throw=False)
+            raise retry from error
+
+
+def take_lock(stack: ExitStack, job: str, dataset: int, ticket: str) -> fencepost.Lease | None:
+    """Holds the lock until `stack` closes. Returns None if the job is known to be done."""
+    with suppress(fencepost.TicketRefusedError):
+        return stack.enter_context(client.resume(ticket, ttl=TTL, at_most=AT_MOST))
+    with connect() as db:
+        if db.execute("SELECT 1 FROM done_jobs WHERE id = %s", [job]).fetchone():
+            return None
+    # This waits for a worker that still runs, or for the lease of a dead one.
+    hold = client.hold(f"datasets/{dataset}", ttl=TTL, wait=2 * TTL, at_most=AT_MOST)
+    return stack.enter_context(hold)
+
+
+def commit_once(job: str, dataset: int, lease: fencepost.Lease) -> None:
+    with connect() as db, fenced(db, lease):
+        # Another worker may have finished during the wait for the lock.
+        record = "INSERT INTO done_jobs (id) VALUES (%s) ON CONFLICT DO NOTHING"
+        if db.execute(record, [job]).rowcount:
+            do_work(db, dataset)
+
+
+def is_temporary(error: Exception) -> bool:
+    if isinstance(error, TEMPORARY_ERRORS):
+        return True
+    return isinstance(error, fencepost.FencepostError) and error.is_temporary
+
+
+@contextmanager
+def released_on_error(ticket: str) -> Iterator[None]:
+    """Frees the lock if its task cannot be queued."""
+    try:
+        yield
     except BaseException:
         # If the cluster is down too, the lock ends after KEEP.
         with suppress(fencepost.CallFailedError):
             client.release_ticket(ticket)
         raise
-
-
-# The first two options make Celery deliver the task again if its worker dies.
-@app.task(
-    acks_late=True,
-    reject_on_worker_lost=True,
-    autoretry_for=TEMPORARY_ERRORS,
-    retry_backoff=True,
-    max_retries=None,
-)
-def rebuild(job: str, dataset: int, ticket: str) -> None:
-    try:
-        rebuild_once(job, dataset, ticket)
-    except fencepost.CallFailedError as error:
-        if error.code in TEMPORARY_CODES:
-            raise ConnectionError(str(error)) from error
-        raise
-
-
-def rebuild_once(job: str, dataset: int, ticket: str) -> None:
-    with connect() as db, ExitStack() as stack:
-        try:
-            lease = stack.enter_context(client.resume(ticket, ttl=TTL, at_most=AT_MOST))
-        except fencepost.TicketRefusedError:
-            if db.execute("SELECT 1 FROM done_jobs WHERE id = %s", [job]).fetchone():
-                return
-            # This waits for a worker that still runs, or for the lease of a dead one.
-            hold = client.hold(f"datasets/{dataset}", ttl=TTL, wait=2 * TTL, at_most=AT_MOST)
-            lease = stack.enter_context(hold)
-        with fenced(db, lease):
-            # The other worker may have finished during the wait.
-            record = "INSERT INTO done_jobs (id) VALUES (%s) ON CONFLICT DO NOTHING"
-            if db.execute(record, [job]).rowcount:
-                do_work(db, dataset)
 
 
 def do_work(db: psycopg.Connection, dataset: int) -> None:

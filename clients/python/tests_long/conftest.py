@@ -66,7 +66,7 @@ def start(endpoint, tmp_path):
     started = []
 
     def start(*arguments, pass_fds=(), **variables):
-        variables |= {
+        defaults = {
             "FENCEPOST_ENDPOINTS": endpoint,
             "FENCEPOST_TIMEOUT": "60s",
             "PYTHONPATH": f"{PACKAGE}/src:{PACKAGE}/examples",
@@ -74,7 +74,7 @@ def start(endpoint, tmp_path):
         process = subprocess.Popen(
             [sys.executable, *arguments],
             cwd=tmp_path,
-            env=os.environ | variables,
+            env=os.environ | defaults | variables,
             pass_fds=pass_fds,
             start_new_session=True,
         )

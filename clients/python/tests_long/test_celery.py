@@ -1,7 +1,11 @@
 import json
+import re
+import subprocess
 import textwrap
 import time
 from collections import defaultdict
+from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 from celery import Celery
@@ -39,6 +43,16 @@ SITE = f"""
         with open("calls", "a") as calls:
             print(json.dumps([time.time(), retval], default=repr), file=calls)
 """
+FIRST_JOB_HANGS = """
+    import celery_job
+
+    def hang_once(*_):
+        if not os.path.exists("hung"):
+            open("hung", "w").close()
+            time.sleep(3600)
+
+    celery_job.print = hang_once
+"""
 
 
 def test_two_schedulers_whose_clocks_differ_run_the_example_once_a_period(start, tmp_path):
@@ -46,7 +60,7 @@ def test_two_schedulers_whose_clocks_differ_run_the_example_once_a_period(start,
     (tmp_path / "broker").mkdir()
     (calls := tmp_path / "calls").touch()
     celery = ["-m", "celery", "--quiet", "-A", "site_app"]
-    start(*celery, "worker", "--concurrency=2", AT_LEAST=str(PERIOD / 2))
+    start(*celery, "worker", "--concurrency=2", AT_LEAST=str(PERIOD / 2), FENCEPOST_TIMEOUT="")
     # The worker has declared its queue.
     eventually(lambda: list(tmp_path.glob("control/*.exchange")))
     began = time.time()
@@ -63,6 +77,26 @@ def test_two_schedulers_whose_clocks_differ_run_the_example_once_a_period(start,
 
     for tokens in eventually(complete_periods).values():
         assert [type(token) for token in tokens if token is not None] == [int]
+
+
+def test_stuck_job_does_not_keep_the_only_worker(
+    start: Callable[..., subprocess.Popen[bytes]], tmp_path: Path, endpoint: str
+) -> None:
+    (tmp_path / "site_app.py").write_text(textwrap.dedent(SITE + FIRST_JOB_HANGS))
+    (tmp_path / "broker").mkdir()
+    (calls := tmp_path / "calls").touch()
+    worker = ["-m", "celery", "--quiet", "-A", "site_app", "worker", "--concurrency=1"]
+    start(*worker, AT_LEAST="0.1", AT_MOST="5", FENCEPOST_TIMEOUT="")
+    eventually(lambda: list(tmp_path.glob("control/*.exchange")))
+    with fencepost.Client(endpoint) as client:
+        eventually(lambda: client.inspect("jobs/report").token is None)
+    start(
+        "-c",
+        "import site_app; from celery_job import report; report.delay(); report.delay()",
+        AT_LEAST="0.1",
+        AT_MOST="5",
+    )
+    eventually(lambda: re.search(r", \d+\]", calls.read_text()))
 
 
 def test_decorated_task_keeps_its_name_and_signature():

@@ -1,8 +1,12 @@
-"""The example `celery_ticket.py` with Celery, Redis, PostgreSQL and three nodes."""
+"""The example `celery_ticket.py` and the README's task, with Redis, PostgreSQL and three nodes.
+
+The tests shorten only those times that the example reads from its environment.
+"""
 
 import importlib
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -16,6 +20,7 @@ from unittest import mock
 import grpc
 import pytest
 import redis
+from celery import Celery
 from celery.exceptions import Retry
 from conftest import PACKAGE, PATIENCE, eventually, stop
 
@@ -30,8 +35,6 @@ import celery_ticket
 from celery.signals import task_postrun
 from celery_ticket import app, do_work, fenced
 
-app.conf.broker_transport_options = {"visibility_timeout": int(os.environ["VISIBILITY"])}
-
 def record(step, resource, **fields):
     with open("steps", "a") as steps:
         steps.write(json.dumps({"step": step, "resource": resource, **fields}) + "\\n")
@@ -45,12 +48,42 @@ def work_and_pause(db, dataset):
     record("wrote", f"datasets/{dataset}", pid=os.getpid())
     while os.path.exists("pause"):
         time.sleep(0.05)
+    if os.path.exists(f"hang-{dataset}"):
+        time.sleep(3600)
+    if os.path.exists(f"fail-{dataset}"):
+        raise ConnectionError
 
 @task_postrun.connect
 def record_end(args, state, **_):
     record(state, f"datasets/{args[1]}")
 
 celery_ticket.fenced, celery_ticket.do_work = fenced_and_recorded, work_and_pause
+"""
+# What the README's task needs. For each job, the first resume meets an outage, and the first run of
+# the work an error.
+README_SITE = """
+import json, os, celery, fencepost
+
+app, client = celery.Celery("readme_app"), fencepost.Client()
+resume = client.resume
+
+def is_first(step, resource):
+    path = f"{step}-{os.path.basename(resource)}"
+    was_there = os.path.exists(path)
+    open(path, "w").close()
+    return not was_there
+
+def resume_after_outage(ticket):
+    if is_first("outage", json.loads(ticket)["resource"]):
+        raise fencepost.CallFailedError("UNAVAILABLE", 14)
+    return resume(ticket)
+
+def do_work(lease):
+    if is_first("error", lease.resource):
+        raise ConnectionError
+    assert is_first("done", lease.resource)
+
+client.resume = resume_after_outage
 """
 
 
@@ -78,7 +111,6 @@ class System:
             "CELERY_BROKER_URL": f"redis://127.0.0.1:{broker}",
             "DATABASE_URL": f"postgres://postgres@127.0.0.1:{os.environ['POSTGRES_PORT']}",
             "FENCEPOST_ENDPOINTS": ",".join(self.nodes),
-            "FENCEPOST_TIMEOUT": "60s",
             "PYTHONPATH": f"{PACKAGE}/src:{PACKAGE}/examples",
             "TTL": "10",
         }
@@ -86,6 +118,8 @@ class System:
         with mock.patch.object(sys, "path", [*sys.path, f"{PACKAGE}/examples"]):
             self.example = importlib.import_module("celery_ticket")
         self.client = stack.enter_context(self.example.client)
+        with fencepost.Client(timeout=PATIENCE) as patient:
+            patient.inspect("ready")
         self.example.create_tables()
         eventually(lambda: is_up(broker))
 
@@ -111,11 +145,12 @@ class System:
             for n in range(3)
         }
 
-    def start_worker(self, visibility: int = 3600) -> subprocess.Popen[bytes]:
-        """Redis delivers a task again if it is not acknowledged within `visibility` seconds."""
-        celery = [sys.executable, "-m", "celery", "--quiet", "-A", "site_app", "worker"]
-        options = ["--concurrency=4", "--without-mingle", "--without-gossip"]
-        return self.start(*celery, *options, env=os.environ | {"VISIBILITY": str(visibility)})
+    def start_worker(
+        self, app: str = "site_app", processes: int = 4, **times: str
+    ) -> subprocess.Popen[bytes]:
+        celery = [sys.executable, "-m", "celery", "--quiet", "-A", app, "worker"]
+        options = [f"--concurrency={processes}", "--without-mingle", "--without-gossip"]
+        return self.start(*celery, *options, env=os.environ | times)
 
     def request(self, dataset: int, deliveries: int = 1) -> None:
         task = self.example.rebuild
@@ -153,6 +188,12 @@ class System:
         (resumed,) = (s for s in self.steps("entered", dataset) if s["holder"] == ticket["holder"])
         assert resumed["token"] > int(ticket["token"])
         eventually(lambda: self.client.inspect(ticket["resource"]).token is None)
+
+
+def readme_block(text: str) -> str:
+    blocks = re.findall(r"(?s)```python\n(.*?)```", (PACKAGE / "README.md").read_text())
+    (block,) = (block for block in blocks if text in block)
+    return block
 
 
 def is_up(broker: int) -> bool:
@@ -199,7 +240,7 @@ def test_worker_is_killed_before_its_commit(
     (write,) = eventually(lambda: system.steps("wrote", dataset))
     if is_whole_worker:
         os.killpg(worker.pid, signal.SIGKILL)
-        worker = system.start_worker(visibility=1)
+        worker = system.start_worker(VISIBILITY_TIMEOUT="1")
     else:
         os.kill(write["pid"], signal.SIGKILL)
     eventually(lambda: len(system.steps("wrote", dataset)) == 2)
@@ -207,6 +248,71 @@ def test_worker_is_killed_before_its_commit(
     system.pause.unlink()
     system.assert_done_once(dataset, deliveries=1)
     stop(worker)
+
+
+@pytest.mark.usefixtures("worker")
+def test_ten_jobs_keep_their_locks_and_complete_after_temporary_errors(system: System) -> None:
+    failures = {dataset: system.directory / f"fail-{dataset}" for dataset in range(20, 30)}
+    system.pause.unlink()
+    for dataset, failure in failures.items():
+        failure.touch()
+        system.request(dataset)
+    eventually(lambda: all(system.steps("RETRY", dataset) for dataset in failures))
+    for dataset, failure in failures.items():
+        with pytest.raises(fencepost.NotAcquiredError):
+            system.request(dataset)
+        failure.unlink()
+    eventually(lambda: all(system.steps("SUCCESS", dataset) for dataset in failures))
+    for dataset in failures:
+        assert system.rebuilds(dataset) == 1
+        # An ordinary hold would have another name.
+        assert len({step["holder"] for step in system.steps("entered", dataset)}) == 1
+
+
+def test_stuck_task_frees_its_worker_and_its_dataset(system: System) -> None:
+    (hang := system.directory / "hang-6").touch()
+    worker = system.start_worker(processes=1, AT_MOST="5")
+    request = "import celery_ticket; celery_ticket.request_rebuild(6)"
+    system.start(sys.executable, "-c", request, env=os.environ | {"AT_MOST": "5"})
+    eventually(lambda: system.steps("wrote", 6) and not system.client.inspect("datasets/6").token)
+    hang.unlink()
+    system.request(6)
+    system.assert_done_once(6, deliveries=1)
+    stop(worker)
+
+
+def test_frozen_worker_blocks_no_other_and_retries_when_it_wakes(system: System) -> None:
+    system.pause.touch()
+    worker = system.start_worker(processes=2, IDLE_TIMEOUT="5")
+    system.request(7)
+    (write,) = eventually(lambda: system.steps("wrote", 7))
+    os.kill(write["pid"], signal.SIGSTOP)
+    system.pause.unlink()
+    system.deliver_again(7)
+    system.assert_done_once(7, deliveries=1)
+    os.kill(write["pid"], signal.SIGCONT)
+    system.assert_done_once(7, deliveries=2)
+    stop(worker)
+
+
+def test_ten_jobs_of_the_readme_complete_after_an_outage_and_an_error(system: System) -> None:
+    (system.directory / "readme_app.py").write_text(README_SITE + readme_block("task.retry"))
+    worker = system.start_worker("readme_app")
+    requests = "import readme_app\nfor n in range(30, 40): readme_app.request_rebuild(n)"
+    assert system.start(sys.executable, "-c", requests).wait(PATIENCE) == 0
+    eventually(lambda: len(list(system.directory.glob("done-*"))) == 10)
+    eventually(lambda: not any(system.client.inspect(f"datasets/{n}").token for n in range(30, 40)))
+    stop(worker)
+
+
+def test_task_of_the_readme_fails_for_the_ticket_that_its_owner_has_released(
+    system: System,
+) -> None:
+    app = Celery(set_as_current=False)
+    names = {"__name__": "readme", "app": app, "client": system.client, "fencepost": fencepost}
+    exec(readme_block("task.retry") + readme_block("ticket_of"), names)
+    with pytest.raises(fencepost.TicketRefusedError, match="released"):
+        names["rebuild"](names["ticket"])
 
 
 def test_lock_is_released_if_the_task_cannot_be_queued(system: System) -> None:
@@ -232,7 +338,7 @@ def test_only_temporary_failures_are_retried(
     failure = fencepost.CallFailedError(code, grpc.StatusCode[code].value[0])
     with (
         mock.patch.object(system.client, "resume", side_effect=failure),
-        mock.patch.object(system.example.rebuild, "retry", side_effect=Retry),
+        mock.patch.object(system.example.rebuild, "retry", return_value=Retry()),
         pytest.raises(expected),
     ):
         system.example.rebuild("job", 5, "ticket")
