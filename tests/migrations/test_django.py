@@ -45,6 +45,10 @@ def test_protected_users(name):
     manage("shell", "--command", f"import user_pages; user_pages.try_{name}()")
 
 
+def test_unprotected_users_log_in_as_in_django():
+    manage("shell", "--command", "import user_pages; user_pages.try_login_without_a_fence()")
+
+
 def test_migrations_keep_the_protection():
     for command in ("prune", "disable", "uninstall", "install"):
         manage("pgtrigger", command)

@@ -1,7 +1,9 @@
 """The writes of django.contrib.auth to protected users. test_django.py runs each `try_` function in the project's shell."""
 
+import pickle
 import re
 from contextlib import nullcontext
+from itertools import product
 from unittest import mock
 
 import django_bank
@@ -12,13 +14,14 @@ from browser import Page, clerk, holder
 from django.conf import settings
 from django.contrib import admin
 from django.contrib.auth import authenticate
-from django.contrib.auth.hashers import PBKDF2PasswordHasher, get_hasher
+from django.contrib.auth.hashers import PBKDF2PasswordHasher, get_hasher, make_password
 from django.contrib.auth.models import Group, User
 from django.contrib.auth.tokens import default_token_generator
 from django.core.management import call_command
 from django.db import DatabaseError, connection, transaction
 from django.db.models.signals import post_save
 from django.test import Client
+from django.test.utils import CaptureQueriesContext
 from django.urls import include, path
 from django.utils.http import urlsafe_base64_encode
 from fencepost.guard.django import raise_mark
@@ -88,7 +91,6 @@ def try_rehash_after_a_change():
 
     change(password=OUTDATED)
     connection.cursor().execute(f"ALTER TABLE auth_user ADD CHECK (password = '{OUTDATED}')")
-    sql(script("--undo", table="auth_user", resource="users/{id}"))
     with pytest.raises(DatabaseError, match="check constraint"):
         ann().check_password("secret")
 
@@ -119,11 +121,38 @@ def try_rehash_with_own_save():
 
     # The refusal of another write stays an error.
     change(password=OUTDATED)
-    sql(script("--undo", table="auth_user", resource="users/{id}"))
+    sql(script("--exempt-columns", "password", table="auth_user", resource="users/{id}"))
     group = Group.objects.create(name="auditors")
     post_save.connect(lambda instance, **_: instance.groups.add(group), User, weak=False)
     with refused():
         ann().check_password("secret")
+
+
+def try_login_without_a_fence():
+    class CachedUser(User):
+        class Meta:
+            proxy, app_label = True, "bank"
+
+        def set_password(self, raw_password):
+            super().set_password(raw_password)
+            pickle.dumps(self)  # This fails if `save` is replaced on the instance.
+
+    def observe(check, stored, password, block):
+        User.objects.update(password=stored)
+        user = CachedUser.objects.get()
+        with block(), CaptureQueriesContext(connection) as queries:
+            is_correct = check(user, password)
+        verbs = [query["sql"].split()[0] for query in queries if stored != OUTDATED or "pg_trigger" not in query["sql"]]
+        return is_correct, verbs, ann().password == stored
+
+    sql(script("--undo", table="auth_user", resource="users/{id}"))
+    pairs = [(User.check_password, User.check_password.__wrapped__)]
+    if hasattr(User, "acheck_password"):
+        pairs.append((async_to_sync(User.acheck_password), async_to_sync(User.acheck_password.__wrapped__)))
+    hashes = [OUTDATED, make_password("secret"), "!locked", ""]
+    for patched, original in pairs:
+        for case in product(hashes, ["secret", "wrong", None], [nullcontext, transaction.atomic]):
+            assert observe(patched, *case) == observe(original, *case), case
 
 
 def try_user_admin():

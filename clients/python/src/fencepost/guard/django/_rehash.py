@@ -4,6 +4,7 @@ After a correct password, Django saves a new hash if the stored one has outdated
 holds no lock then, and has no hook for this write. An exempt column would let any stale writer
 change passwords. So if PostgreSQL refuses this one write, it is repeated as a compare-and-set,
 which replaces only the hash that was checked, and therefore cannot undo the change of a holder.
+If the hash is current or the table requires no fence, nothing is intercepted.
 """
 
 from collections.abc import Iterator
@@ -11,6 +12,8 @@ from contextlib import contextmanager, nullcontext
 from functools import wraps
 from typing import Any
 
+from asgiref.sync import sync_to_async
+from django.contrib.auth.hashers import get_hasher, identify_hasher
 from django.db import DatabaseError, connections, router, transaction
 
 from ._transaction import _savepoint
@@ -26,7 +29,8 @@ def allow_rehash(model: Any) -> None:
 
     @wraps(check)
     def check_password(user: Any, *args: Any, **kwargs: Any) -> Any:
-        with _saving_rehash(user):
+        may_be_refused = _has_outdated_hash(user) and _requires_fence(user)
+        with _saving_rehash(user) if may_be_refused else nullcontext():
             return check(user, *args, **kwargs)
 
     vars(check_password)["_allows_rehash"] = True
@@ -36,10 +40,34 @@ def allow_rehash(model: Any) -> None:
 
         @wraps(acheck)
         async def acheck_password(user: Any, *args: Any, **kwargs: Any) -> Any:
-            with _saving_rehash(user):
+            may_be_refused = _has_outdated_hash(user) and await sync_to_async(_requires_fence)(user)
+            with _saving_rehash(user) if may_be_refused else nullcontext():
                 return await acheck(user, *args, **kwargs)
 
         model.acheck_password = acheck_password
+
+
+def _has_outdated_hash(user: Any) -> bool:
+    try:
+        stored, preferred = identify_hasher(user.password), get_hasher()
+        return bool(stored.algorithm != preferred.algorithm or preferred.must_update(user.password))
+    except Exception:  # Django's own check decides what an unusable or damaged hash means.
+        return False
+
+
+def _requires_fence(user: Any) -> bool:
+    """Not cached, because a migration can protect the table while the process runs."""
+    connection = connections[router.db_for_write(type(user), instance=user)]
+    if connection.vendor != "postgresql":
+        return False
+    table = user._meta.get_field("password").model._meta.db_table
+    with connection.cursor() as cursor:
+        cursor.execute(
+            "SELECT 1 FROM pg_catalog.pg_trigger"
+            " WHERE tgrelid = to_regclass(%s) AND tgname = 'zz_fencepost_required_rows'",
+            [connection.ops.quote_name(table)],
+        )
+        return cursor.fetchone() is not None
 
 
 @contextmanager
@@ -53,7 +81,7 @@ def _saving_rehash(user: Any) -> Iterator[None]:
     def save(*args: Any, **kwargs: Any) -> None:
         vars(user).pop("save", None)
         connection = connections[router.db_for_write(type(user), instance=user)]
-        if connection.vendor != "postgresql" or kwargs.get("update_fields") != ["password"]:
+        if kwargs.get("update_fields") != ["password"]:
             user.save(*args, **kwargs)
             return
         try:
