@@ -41,6 +41,7 @@ type cleanupJob struct {
 	ended   *pb.Ended // how the grant had already ended, if it had
 	failure error     // of the last attempt
 	warned  bool
+	givenUp bool
 }
 
 func (job *cleanupJob) send(ctx context.Context, conn *connection, now clock) (response, error) {
@@ -149,7 +150,7 @@ func (q *cleanup) finishLocked(job *cleanupJob, ended *pb.Ended) {
 
 func (q *cleanup) giveUpLocked(job *cleanupJob, reason string) {
 	if q.isUnfinishedLocked(job) {
-		job.warned = true
+		job.warned, job.givenUp = true, true
 		q.client.log.warn("gave up freeing a resource; it may stay locked until its lease expires",
 			"resource", job.resource, "reason", reason, "error", cmp.Or(job.failure, errNoAnswer))
 		q.finishLocked(job, nil)

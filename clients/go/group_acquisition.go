@@ -1,6 +1,7 @@
 package fencepost
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -99,14 +100,18 @@ func (h *hold) keep(lease *Lease) {
 	h.reportOutcome(nil)
 }
 
-// awaitCleanup waits until all that the hold has given back is released.
+// awaitCleanup waits until all that the hold has given back is released. It fails if a resource
+// may still be locked, because a wait could then deadlock.
 func (h *hold) awaitCleanup(ctx context.Context, deadline time.Time) error {
 	for _, job := range h.abandoned {
 		isDone := await(ctx, job.done, time.Until(deadline))
-		if ctx.Err() != nil {
+		switch {
+		case ctx.Err() != nil:
 			return ctx.Err()
-		} else if !isDone {
+		case !isDone:
 			return &CallError{"Release", status.Convert(errNoAnswer), true}
+		case job.givenUp:
+			return &CallError{"Release", status.Convert(cmp.Or(job.failure, errNoAnswer)), true}
 		}
 	}
 	return nil

@@ -65,6 +65,21 @@ func TestGroupDoesNotWaitWhileItCannotGiveBack(t *testing.T) {
 	})
 }
 
+func TestGroupFailsIfAReleaseIsGivenUp(t *testing.T) {
+	for _, code := range []codes.Code{codes.PermissionDenied, codes.Unavailable} {
+		simulate(t, func(e *exchange) {
+			if e.tries("c") {
+				e.refuse()
+			} else if e.method == "Release" {
+				e.fail(code, nil)
+			}
+		}, func(f *fake) {
+			equal(f, status.Code(f.holdFour()), code)
+			equal(f, len(f.calls("Acquire")), 4)
+		})
+	}
+}
+
 func TestTryOfAGroupIsRetriedForTheWholeWait(t *testing.T) {
 	simulate(t, func(e *exchange) {
 		if e.tries("c") && e.at < 30*time.Second {

@@ -5,6 +5,7 @@
 //
 // The lock of a killed worker expires within 30 s, and BullMQ repeats its job after about a minute. The job then takes
 // the lock again, so another holder can come in between. The same happens if a ticket expires, or is lost in an outage.
+// BullMQ fails a job whose worker is killed a second time, unless you raise `maxStalledCount` of the worker.
 // A job that hangs keeps its lock, so give its calls a timeout.
 
 import { randomUUID } from "node:crypto";

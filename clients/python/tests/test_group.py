@@ -18,6 +18,7 @@ from fencepost import (
     LeaseLostError,
     NotAcquiredError,
     _clock,
+    _group,
 )
 from fencepost.testing import MemoryCluster
 from fencepost.v1 import issuer_pb2 as pb
@@ -163,3 +164,20 @@ def test_try_outlasts_the_timeout_during_a_wait(cluster: FakeCluster, client: Cl
     cluster.script("Acquire", None, fail("UNAVAILABLE", retry_after_ms="200"))
     with client.hold_all(["a", "b", "c"], wait=PATIENCE, timeout=0.1):
         assert [request.wait_ms for request in cluster.requests("Acquire")[1:]] == [0, 0, 0]
+
+
+def test_hold_fails_if_it_cannot_give_a_resource_back(
+    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    try_resource = _group._GroupHolding._try
+
+    # The tries reach the node in any order, so its script cannot refuse a certain one.
+    async def refuse_b(holding: Any, part: Any) -> object:
+        return None if part.resource == "b" else await try_resource(holding, part)
+
+    monkeypatch.setattr(_group._GroupHolding, "_try", refuse_b)
+    cluster.script("Release", fail("PERMISSION_DENIED"))
+    with pytest.raises(CallFailedError, match="the release of c"):
+        client.hold_all(["a", "b", "c"], wait=PATIENCE).acquire()
+    assert cluster.resources("Acquire") == ["a", "c"]
+    eventually(lambda: "a" in cluster.resources("Release"))

@@ -304,3 +304,25 @@ def test_caller_in_a_burst_queues_after_one_lost_race(
     cluster.script("Acquire", {"held": {"holder": "other"}})
     with client.hold_slot("s", 1, wait=PATIENCE):
         assert cluster.resources("Acquire") == ["s/slots/0", QUEUE, "s/slots/0"]
+
+
+def test_waiter_beyond_the_limit_of_watches_polls(
+    cluster: FakeCluster,
+    client: Client,
+    background: Callable[..., Future[object]],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(_slot_watch, "_WATCHES_MAX", 1)
+    cluster.listed = [f"{name}/slots/0" for name in "stu"]
+    cluster.script("Watch", hang)
+    first = client.hold_slot("s", 1, wait=3600)
+    entered = background(first.acquire)
+    cluster.await_calls("Watch")
+    background(client.hold_slot("t", 1, wait=3600).acquire)
+    eventually(lambda: sum(each.prefix == "t/slots/" for each in cluster.requests("List")) >= 4)
+
+    first.cancel()
+    assert isinstance(entered.exception(PATIENCE), HoldCancelledError)
+    background(client.hold_slot("u", 1, wait=3600).acquire)
+    cluster.await_calls("Watch", 2)
+    assert [watch.prefix for watch in cluster.requests("Watch")] == ["s/slots/", "u/slots/"]

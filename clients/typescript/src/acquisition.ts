@@ -7,7 +7,7 @@ import { EndedHow, Issuer, LeftHow, Tickets } from "./gen/fencepost/v1/issuer_pb
 import type { AcquireResponse, Granted, RenewOutcome } from "./gen/fencepost/v1/issuer_pb.js";
 import { Grant, type GrantKey } from "./lease.js";
 import { randomId } from "./random.js";
-import { isRetryable, StatusError } from "./status.js";
+import { isRetryable, RequestEndedError, StatusError } from "./status.js";
 import { checkIssuer, refusalOf, type Ticket } from "./ticket.js";
 import type { Transport } from "./transport.js";
 import { DAY_MS } from "./validate.js";
@@ -192,10 +192,10 @@ export class Acquisition {
         this.#wasDetached = outcome.value.how === LeftHow.DETACHED;
         if (this.#wasDetached) return;
         if (outcome.value.how === LeftHow.WAITED_OUT) throw new NotAcquiredError(resource);
-        throw new CallFailedError(`the request for ${resource} left the queue: ${LeftHow[outcome.value.how]}`);
+        throw new RequestEndedError(`the request for ${resource} left the queue: ${LeftHow[outcome.value.how]}`);
       case "ended":
         if (outcome.value.how === EndedHow.EXPIRED) return;
-        throw new CallFailedError(`the grant of ${resource} ended before use: ${EndedHow[outcome.value.how]}`);
+        throw new RequestEndedError(`the grant of ${resource} ended before use: ${EndedHow[outcome.value.how]}`);
       case "unknown":
         return; // The grant expired long ago, or the cluster was formed anew.
       default:

@@ -3,6 +3,7 @@ import { Cleanup } from "./cleanup.js";
 import { onAbort } from "./clock.js";
 import {
   CallFailedError,
+  CLIENT_CLOSED,
   ClientClosedError,
   InvalidArgumentError,
   LeaseLostError,
@@ -317,7 +318,7 @@ export class Client {
     this.#closing ??= Promise.resolve().then(async () => {
       const { transport, renewer, cleanup, events, unreleased } = this.#session;
       this.#closed.abort(new ClientClosedError());
-      renewer.endAll("the client was closed");
+      renewer.endAll(CLIENT_CLOSED);
       await Promise.allSettled(this.#calls);
       for (const hold of unreleased) void hold.releaseAll();
       await cleanup.close();

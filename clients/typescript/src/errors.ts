@@ -4,6 +4,9 @@ import { withJson } from "./json.js";
 /** DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED and UNAVAILABLE. The guards use this file, and must not load gRPC. */
 const TEMPORARY_CODES = [4, 8, 14];
 
+/** Why the leases of a closing client are lost. */
+export const CLIENT_CLOSED = "the client was closed";
+
 /** The base class of the errors of this package. Their JSON has their fields and their message. */
 export class FencepostError extends Error {
   override name = "FencepostError";
@@ -62,7 +65,7 @@ export class LeaseLostError extends FencepostError {
   }
 
   override get isTemporary(): boolean {
-    return true;
+    return !this.message.endsWith(`: ${CLIENT_CLOSED}`);
   }
 }
 

@@ -9,6 +9,8 @@ import { DAY_MS } from "./validate.js";
 export const LIST_INTERVAL_MS = 100;
 /** The same while the watch works. */
 const WATCHED_LIST_INTERVAL_MS = 1000;
+/** For each client. It leaves most of a node's 1,000 watches to callers that cannot poll instead. */
+const WATCHES_MAX = 100;
 
 export class SlotWatch {
   readonly #stop = new AbortController();
@@ -19,10 +21,14 @@ export class SlotWatch {
   /** Watches `slots`, which begin with `prefix`, from the List that had the header `listed`. */
   constructor(
     transport: Transport,
+    /** The open watches of the client. */
+    open: Set<SlotWatch>,
     prefix: string,
     private readonly slots: string[],
     listed: ResponseHeader | undefined,
   ) {
+    if (open.size >= WATCHES_MAX) return;
+    open.add(this);
     const request = () => ({
       what: { case: "prefix" as const, value: prefix },
       after: { clusterId: listed?.clusterId, index: listed?.appliedIndex },
@@ -30,10 +36,12 @@ export class SlotWatch {
     const onMessage = (response: WatchResponse) => this.#onMessage(response);
     const parameters = { signal: this.#stop.signal, waitMs: DAY_MS, isHint: true, onMessage };
     // It is never opened again: at a node's limit, each new watch would evict another.
-    transport.call(Issuer.method.watch, request, parameters).catch(() => {
+    const onEnd = () => {
+      open.delete(this);
       this.#intervalMs = LIST_INTERVAL_MS;
       this.#wake();
-    });
+    };
+    transport.call(Issuer.method.watch, request, parameters).then(onEnd, onEnd);
   }
 
   /** Waits for at most `limitMs`. Returns the lowest slot that has become free, or nothing if it is time for a List. */

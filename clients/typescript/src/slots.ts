@@ -73,7 +73,7 @@ export class SlotSearch {
 
   async run(callers: SlotCallers): Promise<HeldLease> {
     const { name, slots, waitMs } = this.request;
-    const search = async (own: OwnCallers) => (await this.#tryOnArrival(own)) ?? this.#wait(own);
+    const search = async (own: OwnCallers) => (await this.#tryOnArrival(own)) ?? this.#wait(own, callers.watches);
     const grant = await (waitMs > 0 ? callers.during(name, search) : this.#tryWithoutWait());
     this.signal.throwIfAborted();
     if (!grant) {
@@ -103,14 +103,14 @@ export class SlotSearch {
     return undefined;
   }
 
-  async #wait({ queued }: OwnCallers): Promise<Grant | undefined> {
+  async #wait({ queued }: OwnCallers, watches: Set<SlotWatch>): Promise<Grant | undefined> {
     const leave = new AbortController();
     const stopListening = onAbort(this.signal, () => leave.abort(this.signal.reason));
     const turn = this.#acquire(this.#queue, this.#remainingWaitMs(), QUEUE_TTL_MS, leave.signal);
     const hasEnded = Promise.allSettled([turn.then((queue) => (this.#isFirst = queue !== undefined))]);
     queued.push(this);
     try {
-      return (await this.#pollBehindOthers(hasEnded, queued)) ?? ((await turn) && (await this.#waitAsFirst()));
+      return (await this.#pollBehindOthers(hasEnded, queued)) ?? ((await turn) && (await this.#waitAsFirst(watches)));
     } finally {
       queued.splice(queued.indexOf(this), 1);
       stopListening();
@@ -147,13 +147,14 @@ export class SlotSearch {
     return undefined;
   }
 
-  async #waitAsFirst(): Promise<Grant | undefined> {
+  async #waitAsFirst(watches: Set<SlotWatch>): Promise<Grant | undefined> {
+    const slots = this.#slots.slice(0, this.request.slots);
     let watch: SlotWatch | undefined;
     try {
       for (;;) {
         let grant = await this.#trySlots((await this.#look()).spare);
         if (grant || this.#remainingWaitMs() === 0) return grant;
-        watch ??= new SlotWatch(this.transport, this.#prefix, this.#slots.slice(0, this.request.slots), this.#listed);
+        watch ??= new SlotWatch(this.transport, watches, this.#prefix, slots, this.#listed);
         const freed = await watch.nextFreed(this.#remainingWaitMs(), this.signal);
         if (freed) grant = await this.#acquire(freed, 0);
         if (grant) return grant;

@@ -49,9 +49,17 @@ export class StreamEndedError extends StatusError {}
 /** A node has refused the credentials of an attempt, and the client has newer ones. */
 export class OldCredentialsError extends StatusError {}
 
+/** The cluster has ended a request or its grant before the work began, for example because of a revocation. */
+export class RequestEndedError extends CallFailedError {
+  override get isTemporary(): boolean {
+    return true;
+  }
+}
+
 /** Returns the error of one attempt as that of a whole operation. It makes a copy, because calls can share an error. */
 export function withEffect(error: unknown, canHaveHadEffect: boolean): unknown {
   if (error instanceof StatusError) return new StatusError(error.message, error.code, error.info, canHaveHadEffect);
+  if (error instanceof RequestEndedError) return new RequestEndedError(error.message, error.code, canHaveHadEffect);
   return error instanceof CallFailedError ? new CallFailedError(error.message, error.code, canHaveHadEffect) : error;
 }
 

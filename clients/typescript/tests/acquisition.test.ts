@@ -46,7 +46,11 @@ test("the work does not run without a grant", async (t) => {
   );
   await assert.rejects(client.hold("a", mustNotRun), { name: "NotAcquiredError", holder: "other" });
   await assert.rejects(client.hold("a", { waitMs: 1 }, mustNotRun), NotAcquiredError);
-  await assert.rejects(client.hold("a", mustNotRun), /CallFailedError.*REVOKED/);
+  await assert.rejects(client.hold("a", mustNotRun), {
+    name: "CallFailedError",
+    message: /REVOKED/,
+    isTemporary: true,
+  });
   await assert.rejects(client.hold("a", mustNotRun), /CallFailedError.*no outcome/);
 });
 

@@ -228,3 +228,20 @@ test("in a burst, a caller queues after its first lost race", async (t) => {
   await until(async () => (await client.inspect(QUEUE)).waiters === 18);
   assert.ok(list.mock.callCount() < 30, `${list.mock.callCount()} Lists`);
 });
+
+test("a client watches at most 100 semaphores at once, and polls for the others", async (t) => {
+  const watch = t.mock.method(MemoryIssuer.prototype, "watch");
+  const cluster = MemoryCluster.isolated();
+  const client = cluster.client();
+  t.after(() => client.close());
+  const names = Array.from({ length: 101 }, (_, n) => `s${n}`);
+  // The second round shows that ended watches no longer count.
+  for (const watches of [100, 200]) {
+    for (const name of names) cluster.occupy(`${name}/slots/0`);
+    const holds = names.map((name) => client.holdSlot(name, 1, WAIT, resourceOf));
+    await until(() => watch.mock.callCount() >= watches);
+    for (const name of names) cluster.revoke(`${name}/slots/0`);
+    await Promise.all(holds);
+    assert.equal(watch.mock.callCount(), watches);
+  }
+});

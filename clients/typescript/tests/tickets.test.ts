@@ -251,3 +251,12 @@ test("only the whole owner finds a ticket", async (t) => {
     assert.equal(await client.ticketOf("a", "job:1"), undefined, holder);
   }
 });
+
+test("a loss is temporary unless the client was closed", async (t) => {
+  const { client, cluster } = inMemory(t);
+  const [revoked, closed] = [await client.acquire("a"), await client.acquire("b")];
+  cluster.revoke("a");
+  await client.close();
+  assert.throws(() => revoked.check(), { name: "LeaseLostError", isTemporary: true });
+  assert.throws(() => closed.check(), { name: "LeaseLostError", isTemporary: false });
+});

@@ -42,6 +42,7 @@ class CleanupJob:
     failure: str = "no response"
     was_reported: bool = False
     was_revoked: bool = False
+    was_given_up: bool = False
     done: Promise[None] = field(default_factory=Promise)
 
     def next_request(self) -> Message:
@@ -211,6 +212,7 @@ class Cleanup:
 
     def _give_up(self, job: CleanupJob, reason: str) -> None:
         if not job.done.is_done():
+            job.was_given_up = True
             _warn_of(job, reason)
             self._finish(job)
 

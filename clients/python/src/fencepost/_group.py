@@ -123,9 +123,9 @@ class _GroupHolding(Holding):
 
     async def _give_back(self, parts: list[Acquisition]) -> None:
         """Releases locks, and waits for that. Their minimum hold has not begun."""
-        releases = {part: job.done for part in parts if (job := part.clean_up())}
-        for part, released in releases.items():
-            await released.await_within(part.budget.remaining())
-            if not released.is_done():
-                raise out_of_time(f"the release of {part.resource} was not confirmed in time")
+        releases = {part: job for part in parts if (job := part.clean_up())}
+        for part, job in releases.items():
+            await job.done.await_within(part.budget.remaining())
+            if job.was_given_up or not job.done.is_done():
+                raise out_of_time(f"the release of {part.resource} is unconfirmed: {job.failure}")
             self._parts.remove(part)

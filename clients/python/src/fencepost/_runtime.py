@@ -155,8 +155,9 @@ class _Worker:
                 Renewer(calls),
                 Cleanup(calls),
                 transport.on_grant,
-                SlotCallers(),
-                SlotCallers(),
+                searching=SlotCallers(),
+                queued=SlotCallers(),
+                slot_watches=set(),
             )
             never_finalized.add(self)
             _threads.spawn("fencepost", self._run)

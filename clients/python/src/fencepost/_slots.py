@@ -180,7 +180,7 @@ class _SlotSearch(Holding):
                 await self._try_slots(spare, services)
                 if self._grants or not self._remaining_wait():
                     return
-                watch = watch or SlotWatch(services.calls, self._prefix, self._slots, self._listed)
+                watch = watch or SlotWatch(services, self._prefix, self._slots, self._listed)
                 if slot := await watch.next_free(self._remaining_wait()):
                     await self._try_slots([slot], services)
         finally:
