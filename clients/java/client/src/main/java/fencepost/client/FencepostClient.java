@@ -35,7 +35,7 @@ public final class FencepostClient implements AutoCloseable {
   private final Cleanup cleanup;
   private final String holderStart;
   private final String settings;
-  private final SlotCallers slotCallers = new SlotCallers();
+  final SlotCallers slotCallers = new SlotCallers();
 
   /** The holds that are still acquiring. */
   private final Set<Hold> acquiring = ConcurrentHashMap.newKeySet();

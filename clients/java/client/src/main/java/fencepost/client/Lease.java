@@ -564,7 +564,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
       if (isHeld()) {
         calls.warnings.add(
             "the holder of " + resource + " has outlasted the shutdown; its lock will expire");
-        lose("the timeout of the shutdown has passed");
+        lose(LeaseLostException.SHUTDOWN_OVER);
       }
       if (closed) {
         giveUp();

@@ -99,7 +99,7 @@ final class Renewer {
   /** Ends all leases, notifies their holders, and refuses new leases. */
   synchronized void stop() {
     stopped = true;
-    leases.forEach(lease -> lease.lose("the client was closed"));
+    leases.forEach(lease -> lease.lose(LeaseLostException.CLIENT_CLOSED));
     wake();
   }
 

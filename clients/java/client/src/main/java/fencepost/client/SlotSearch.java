@@ -205,7 +205,7 @@ final class SlotSearch {
     if (slot.isPresent() || waitEnd.hasPassed()) {
       return slot;
     }
-    try (var watch = new SlotWatch(calls, prefix, slotNames, listed)) {
+    try (var watch = new SlotWatch(calls, own.watchPermits, prefix, slotNames, listed)) {
       do {
         slot = trySlots(watch.awaitFree(waitEnd).stream().toList());
         if (slot.isEmpty()) {

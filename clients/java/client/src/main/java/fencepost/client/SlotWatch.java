@@ -31,13 +31,24 @@ final class SlotWatch implements AutoCloseable {
   private final CompletableFuture<?> call;
   private volatile boolean hasAnswered;
 
-  /** Watches the slots from the log position of a List. */
-  SlotWatch(Calls calls, String prefix, List<String> slots, ResponseHeader listed) {
+  /** Watches the slots from the log position of a List. Without a permit, the waiter polls. */
+  SlotWatch(
+      Calls calls, Semaphore permits, String prefix, List<String> slots, ResponseHeader listed) {
     this.slots = slots;
     var cursor =
         Cursor.newBuilder().setClusterId(listed.getClusterId()).setIndex(listed.getAppliedIndex());
     var request = WatchRequest.newBuilder().setPrefix(prefix).setAfter(cursor);
-    call = calls.watchOnce(request.build(), this::onMessage);
+    if (!permits.tryAcquire()) {
+      call = CompletableFuture.completedFuture(null);
+      return;
+    }
+    try {
+      call = calls.watchOnce(request.build(), this::onMessage);
+    } catch (RuntimeException | Error e) {
+      permits.release();
+      throw e;
+    }
+    call.whenComplete((message, error) -> permits.release());
     call.whenComplete((message, error) -> changes.release());
   }
 

@@ -18,6 +18,7 @@ import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.ObjectInputStream;
 import java.io.ObjectOutputStream;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -98,8 +99,22 @@ class SerializationTest {
     assertEquals(failure.code(), Status.fromThrowable(original).getCode());
     assertEquals("resource", copy(InvalidArgumentException.class, () -> client.hold("")).field());
     client.close();
-    assertTrue(copy(LeaseLostException.class, lease::check).isTemporary());
+    assertFalse(copy(LeaseLostException.class, lease::check).isTemporary());
     assertFalse(copy(ClientClosedException.class, () -> client.hold("r")).isTemporary());
+  }
+
+  @Test
+  void copyOfAnOrdinaryLossIsTemporary() throws Exception {
+    Lease lost = client.hold("lost");
+    lost.lose("it was revoked");
+    assertTrue(copy(LeaseLostException.class, lost::check).isTemporary());
+  }
+
+  @Test
+  void copyOfALossByAShutdownIsNotTemporary() throws Exception {
+    Lease lost = client.hold("lost");
+    client.beginShutdown(Duration.ofMillis(1)).close();
+    assertFalse(copy(LeaseLostException.class, lost::check).isTemporary());
   }
 
   private boolean isTemporary(Object response) throws Exception {

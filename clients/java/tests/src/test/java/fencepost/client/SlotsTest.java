@@ -344,6 +344,33 @@ class SlotsTest {
     assertEquals(1, cluster.requests(WatchRequest.class).size());
   }
 
+  private Thread waitAtFullSemaphore(String name) throws Exception {
+    client.holdSlot(name, 1, LONG);
+    Thread thread = Threads.daemon(name, new FutureTask<>(() -> client.holdSlot(name, 1, LONG)));
+    thread.start();
+    return thread;
+  }
+
+  @Test
+  void waiterBeyondTheLimitOfWatchesPolls() throws Exception {
+    assertTrue(client.slotCallers.watchPermits.tryAcquire(99));
+    Thread first = waitAtFullSemaphore("first");
+    eventually(() -> cluster.watches.size() == 1);
+    waitAtFullSemaphore("s");
+    eventually(
+        () ->
+            cluster.requests(ListRequest.class).stream()
+                    .filter(it -> it.getPrefix().equals("s/slots/"))
+                    .count()
+                >= 5);
+    assertEquals(1, cluster.requests(WatchRequest.class).size());
+
+    first.interrupt();
+    first.join();
+    waitAtFullSemaphore("last");
+    eventually(() -> cluster.requests(WatchRequest.class).size() == 2);
+  }
+
   @Test
   void waiterBehindItsOwnClientOnlyQueues() throws Exception {
     cluster.script =
