@@ -15,7 +15,7 @@ use fencepost_testing::{
         expiry_races, guards,
         inspector::Inspector,
         library_client::LibraryClient,
-        long_waiters, queueing, readers,
+        library_tickets, long_waiters, queueing, readers,
         requester::Requester,
         tickets, ttl_changes,
     },
@@ -27,6 +27,9 @@ use crate::{
     control::{CLIENT_PORT, Control, Host, address},
     log, system,
 };
+
+/// The id of the client that uses the tickets of the library.
+pub(crate) const LIBRARY_TICKETS: u32 = 503;
 
 #[derive(Clone)]
 pub(crate) struct Clients {
@@ -104,6 +107,16 @@ impl Clients {
         if self.rng.percent(20) {
             let (rng, recorder) = (Rng::new(self.rng.next()), self.recorder.clone());
             tasks.spawn(ttl_changes::run(self.library(), 502, recorder, rng, state));
+        }
+        if self.rng.fork(2).percent(30) {
+            let holder = LibraryClient {
+                id: LIBRARY_TICKETS,
+                recorder: self.recorder.clone(),
+                rng: Rng::new(self.rng.next()),
+            };
+            let options = Options::default().timeout(Duration::from_secs(4));
+            let clients = [options.clone(), options].map(|it| self.library_with(it));
+            tasks.spawn(library_tickets::run(holder, clients, self.state.clone()));
         }
     }
 

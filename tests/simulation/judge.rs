@@ -10,7 +10,7 @@ use fencepost_testing::{
     history::Invocation,
 };
 
-use crate::{log, observer, script::Script};
+use crate::{clients::LIBRARY_TICKETS, log, observer, script::Script};
 
 pub(crate) fn apply_all_checks(history: &RunHistory) {
     let mut invocations = history.operations.iter().map(|op| &op.invocation);
@@ -63,6 +63,8 @@ fn report(name: &str, result: &CheckResult) {
 
 fn count_situations(history: &RunHistory) {
     let counts = RunCounts::new(history);
+    let resumes = history.operations.iter().filter(|op| op.ticket().is_some());
+    let resumed = resumes.filter(|op| op.client_id == LIBRARY_TICKETS && op.grant().is_some());
     for (situation, times) in [
         ("grants", counts.grants),
         ("outcomes unknown to the client", counts.unknown_outcomes),
@@ -75,6 +77,7 @@ fn count_situations(history: &RunHistory) {
         ("waiters detached", counts.detached_waiters),
         ("waits that timed out", counts.wait_timeouts),
         ("leases renewed by the library", counts.library_renewals),
+        ("tickets resumed by the library", resumed.count() as u64),
         ("watches resumed", counts.resumed_watches),
         ("stale tokens refused", counts.stale),
     ] {

@@ -184,6 +184,9 @@ impl fmt::Display for CheckResult {
 
 /// Adds the request ids that the client library generated. Its holders have unique names, so the applied log
 /// contains the id. An acquire that is not in the log had no effect.
+///
+/// Resumes share the name of their ticket, so only a token identifies them. One without a response gets an id that is not in
+/// the log, and its grant counts as that of a client that records nothing.
 fn fill_in_request_ids(operations: &mut [Operation], applied: &AppliedLog) {
     let mut known: HashMap<(&str, &str), &str> = HashMap::new();
     for (_, event) in &applied.events {
@@ -191,16 +194,21 @@ fn fill_in_request_ids(operations: &mut [Operation], applied: &AppliedLog) {
             known.insert((&event.resource, &event.holder), &event.request_id);
         }
     }
+    let grants: HashMap<u64, _> = applied.grants.iter().map(|g| (g.token, g)).collect();
     for op in operations {
-        let resource = op.resource.as_str();
+        let (resource, is_resume) = (op.resource.as_str(), op.ticket().is_some());
+        let grant = op.grant().and_then(|granted| grants.get(&granted.token));
         if let Invocation::Acquire {
             holder, request_id, ..
         } = &mut op.invocation
             && request_id.is_empty()
         {
-            let logged = known.get(&(resource, holder.as_str()));
-            *request_id =
-                logged.map_or_else(|| format!("{holder} for {resource}"), |id| (*id).to_owned());
+            let logged = match grant.filter(|it| it.resource == resource && it.holder == *holder) {
+                Some(grant) => Some(grant.request_id.as_str()),
+                None if is_resume => None,
+                None => known.get(&(resource, holder.as_str())).copied(),
+            };
+            *request_id = logged.map_or_else(|| format!("{holder} for {resource}"), str::to_owned);
         }
     }
 }

@@ -98,7 +98,8 @@ fn judge_refusal(
     op: &Operation,
     how: Option<EndReason>,
 ) -> Option<&'static str> {
-    let applied = op.applied_index.unwrap_or(0);
+    // The client library does not show the index. LIN still checks that the ticket had ended.
+    let applied = op.applied_index?;
     if grants.iter().any(|grant| grant.index > applied) {
         return Some("was resumed after a refusal");
     }

@@ -4,7 +4,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use fencepost::{Client, Environment, HeldLock, HoldError, Options};
+use fencepost::{Client, Environment, Error, HeldLock, HoldError, Options};
 use fencepost_core::{
     grant::Ttl,
     resource::{Holder, ResourceName},
@@ -17,6 +17,9 @@ use crate::{
 };
 
 use super::client::{RunState, resource_name};
+
+/// The longest TTL of a hold.
+pub(super) const TTL_MS_MAX: u64 = 1_500;
 
 pub struct LibraryClient {
     pub id: u32,
@@ -38,12 +41,21 @@ impl LibraryClient {
             // Each request has its own holder name, which identifies it in the applied log.
             let holder = format!("library-{}-{request_count}", self.id);
             let name = resource_name(self.rng.below(state.load.resources));
-            self.hold_once(&client, &name, &holder, &state).await;
+            if let Some(held) = self.acquire(&client, &name, &holder, &state).await {
+                self.check_lease(&held, &state).await;
+                self.release(held, &name).await;
+            }
         }
     }
 
-    async fn hold_once(&mut self, client: &Client, name: &str, holder: &str, state: &RunState) {
-        let ttl = self.rng.millis(600, 1_500);
+    pub(super) async fn acquire(
+        &mut self,
+        client: &Client,
+        name: &str,
+        holder: &str,
+        state: &RunState,
+    ) -> Option<HeldLock> {
+        let ttl = self.rng.millis(600, TTL_MS_MAX);
         // Half of the requests wait in the queue.
         let wait = Duration::from_millis(self.rng.below(2) * self.rng.below(1_500));
         let invocation = Invocation::Acquire {
@@ -61,43 +73,25 @@ impl LibraryClient {
         let hold = client
             .hold(&resource)
             .take_over(&holder)
-            .ttl(Ttl::from_ms(u64::try_from(ttl.as_millis()).unwrap()).unwrap())
+            .ttl(Ttl::try_from(ttl).unwrap())
             .wait(wait);
-        let held = match hold.await {
-            Ok(held) => held,
-            Err(HoldError::HeldByOther { .. }) => {
-                return pending.complete(Outcome::Refused("held".into()));
-            }
-            Err(HoldError::LeftQueue { how, .. }) => {
-                return pending.complete(Outcome::LeftQueue(how.to_string()));
-            }
-            Err(HoldError::Ended { grant: ended, .. }) => {
-                return pending.complete(Outcome::Granted(GrantResponse {
-                    token: ended.token.value().get(),
-                    index: ended.token.index(),
-                    start_unknown: true,
-                    after_wait: false,
-                }));
-            }
-            Err(HoldError::Failed(error)) if error.can_have_had_effect() => {
-                return pending.complete(Outcome::Unknown(error.to_string()));
-            }
-            Err(HoldError::Failed(error)) => {
-                return pending.complete(Outcome::Failed(error.to_string()));
-            }
-        };
-        let token = held.token();
-        let grant = held.grant();
-        pending.complete(Outcome::Granted(GrantResponse {
-            token: token.value().get(),
-            index: token.index(),
-            start_unknown: grant.replayed || grant.after_wait,
-            after_wait: grant.after_wait,
-        }));
+        let result = hold.await;
+        pending.complete(match &result {
+            Ok(held) => granted(held),
+            Err(HoldError::HeldByOther { .. }) => Outcome::Refused("held".into()),
+            Err(HoldError::LeftQueue { how, .. }) => Outcome::LeftQueue(how.to_string()),
+            Err(HoldError::Ended { grant: ended, .. }) => Outcome::Granted(GrantResponse {
+                token: ended.token.value().get(),
+                index: ended.token.index(),
+                start_unknown: true,
+                after_wait: false,
+            }),
+            Err(HoldError::Failed(error)) => failed(error),
+        });
+        let held = result.ok()?;
         state.grants.fetch_add(1, Ordering::Relaxed);
-        state.tokens.add(name, token.value().get());
-        self.check_lease(&held, state).await;
-        self.release(held, name).await;
+        state.tokens.add(name, held.token().value().get());
+        Some(held)
     }
 
     /// Records the lease several times per TTL, for a random time or until it is lost.
@@ -117,7 +111,7 @@ impl LibraryClient {
     }
 
     /// Releases the lock, by a call or by dropping the handle.
-    async fn release(&mut self, held: HeldLock, name: &str) {
+    pub(super) async fn release(&mut self, held: HeldLock, name: &str) {
         let token = held.token().value().get();
         let pending = self
             .recorder
@@ -134,5 +128,22 @@ impl LibraryClient {
             Ok(ReleaseOutcome::Unknown) => pending.complete(Outcome::Refused("unknown".into())),
             Err(error) => pending.complete(Outcome::Unknown(error.to_string())),
         }
+    }
+}
+
+pub(super) fn granted(held: &HeldLock) -> Outcome {
+    let grant = held.grant();
+    Outcome::Granted(GrantResponse {
+        token: grant.token.value().get(),
+        index: grant.token.index(),
+        start_unknown: grant.replayed || grant.after_wait,
+        after_wait: grant.after_wait,
+    })
+}
+
+pub(super) fn failed(error: &Error) -> Outcome {
+    match error.can_have_had_effect() {
+        true => Outcome::Unknown(error.to_string()),
+        false => Outcome::Failed(error.to_string()),
     }
 }

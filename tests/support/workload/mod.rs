@@ -7,6 +7,7 @@ pub mod guards;
 pub mod http_script;
 pub mod inspector;
 pub mod library_client;
+pub mod library_tickets;
 pub mod library_watcher;
 pub mod long_waiters;
 pub mod queueing;
