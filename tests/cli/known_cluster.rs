@@ -40,9 +40,12 @@ async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
     let settings = format!("issuer = 'prod'\nlisten = '{client}'\npeer_listen = '{peer}'\n");
     fs::write(path.join("settings.toml"), settings).unwrap();
     let updated_bundle_is_marked = async || {
-        assert_says(&run(path, "cluster bundle").await, 0, "new ");
+        let update = run(path, "cluster bundle").await;
+        assert_says(&update, 0, "new  ");
         let bundle = fs::read_to_string(path.join(format!("{}.tar", peer.ip())));
-        bundle.unwrap().contains("fencepost-formed")
+        let is_marked = bundle.unwrap().contains("fencepost-formed");
+        assert_eq!(update.stdout.contains("form no second cluster"), is_marked);
+        is_marked
     };
     assert!(!updated_bundle_is_marked().await);
 

@@ -21,12 +21,11 @@ pub enum DetachError {
 }
 
 impl DetachError {
-    /// Returns whether the same job can succeed if it runs again later, with a new hold. Only a
-    /// [failed call](Error::is_temporary) can be permanent.
+    /// Returns whether the same job can succeed if it runs again later, with a new hold.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         match self {
-            Self::Lost(_) => true,
+            Self::Lost(lost) => lost.is_temporary(),
             Self::Failed(error) => error.is_temporary(),
         }
     }

@@ -43,6 +43,12 @@ impl LockLost {
         self.reason
     }
 
+    /// Returns whether the same job can succeed if it runs again later. False if the runtime has shut down.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        self.reason != LossReason::RuntimeStopped
+    }
+
     /// The resource.
     #[must_use]
     pub fn resource(&self) -> &ResourceName {

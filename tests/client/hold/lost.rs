@@ -225,6 +225,7 @@ fn a_runtime_that_shuts_down_marks_its_locks_as_lost() {
         server_runtime.block_on(wait_lost(&lock)).reason(),
         LossReason::RuntimeStopped
     );
+    assert!(!lock.check().unwrap_err().is_temporary());
     // The runtime that would release the lock has shut down, so this does nothing.
     drop(lock);
 }

@@ -129,7 +129,7 @@ fn tokens_follow_a_majority_whose_clocks_jump_in_turn_without_the_leader() {
 }
 
 /// A clock that is 8 s ahead still agrees with the others.
-async fn jump_one_clock_at_a_time(mut script: Script) {
+async fn jump_one_clock_at_a_time(script: Script) {
     script.wait_for_cluster().await;
     sleep(ms(2_000)).await;
     let leader = script.control.leader().unwrap();

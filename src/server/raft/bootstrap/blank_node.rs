@@ -110,7 +110,8 @@ fn describe_wait(local: &LocalNode, settings: &ReplaceSettings, list: &MemberLis
         ),
         Some(old) => format!(
             "an operator, because node {old} had this address with another data directory. If that one still \
-             exists, start the node with it. If it is lost, run `fencepost cluster replace-node {old}`"
+             exists, start the node with it. If it is lost, run `fencepost cluster replace-node {old}`. That needs a \
+             majority of the nodes with their data; otherwise see \"Lost disks\" in docs/repairing-a-cluster.md"
         ),
         None => format!(
             "an operator, because the other nodes have a cluster without this address. Correct `peers`, or run \

@@ -265,7 +265,8 @@ fn describe_difference(
     if theirs.is_empty() {
         return format!(
             "node {id}: it was started with --join or has seen a cluster, but node {own} has it among the initial members, \
-             {list}. If a cluster exists, mount the volumes of the nodes. If it is new or its disks are lost, {rebuild}"
+             {list}. If a cluster exists, mount the volumes of the nodes. If it is new or its disks are lost, {rebuild}. \
+             First read \"Lost disks\" in docs/repairing-a-cluster.md"
         );
     }
     format!(

@@ -34,7 +34,7 @@ fn describe_alone(local: &LocalNode) -> String {
     format!(
         "its data directory: `peers` names only this node, and {why}. If the cluster has further members, list all members in \
          `peers`, as its current bundle does. Otherwise mount the volume and restart the node. Only if that is lost, \
-         {rebuild}. First read \"Lost disks\" in docs/repairing-a-cluster.md"
+         or the cluster is new, {rebuild}. First read \"Lost disks\" in docs/repairing-a-cluster.md"
     )
 }
 

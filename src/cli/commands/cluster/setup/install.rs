@@ -25,8 +25,8 @@ const LAST_BUNDLE: &str = "node/bundle.tar";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Run it as root. It writes /etc/fencepost/node.toml and /etc/fencepost/node/, and starts the unit fencepost@node. A running \
-node continues, and loads new certificates and rights within 20 s. The command prints what changes, and warns of each \
-caller that loses something.
+node continues, and loads new certificates and rights within 20 s. The command prints what changes, and warns if the \
+bundle removes a caller, or one of its credentials or rights.
 
 Without --wait, it also succeeds if the node still waits for other nodes or for an operator.
 

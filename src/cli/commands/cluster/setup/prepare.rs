@@ -156,6 +156,14 @@ pub(super) fn bundle(args: &BundleArgs, path: &Path) -> exit::CommandResult {
             }
         }
     }
+    let protection = match directory.has_seen_cluster() {
+        true => "These bundles form no second cluster, unless you install them with --new-cluster.",
+        false => {
+            "This directory has not seen its cluster yet, so its bundles may form one. Once the cluster runs, call it with \
+             `fencepost cluster status --dir`, and repeat this command."
+        }
+    };
+    writeln!(console::stdout(OutputFormat::Human), "{protection}")?;
     if !args.add.is_empty() || !args.remove.is_empty() {
         let advice = "The members of the cluster have not changed: see \"At another address\" in docs/repairing-a-cluster.md.";
         writeln!(console::stdout(OutputFormat::Human), "{advice}")?;
