@@ -125,6 +125,29 @@ impl fmt::Display for Workload {
     }
 }
 
+/// How a leader fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Failure {
+    /// SIGKILL: the process has crashed, and its kernel closes the connections.
+    Killed,
+    /// SIGSTOP: as with a silent machine, only a timeout shows the other servers that the leader has failed.
+    Paused,
+}
+
+impl Failure {
+    pub const ALL: [Self; 2] = [Self::Killed, Self::Paused];
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Killed => "leader killed",
+            Self::Paused => "leader paused",
+        })
+    }
+}
+
 /// The result of one measurement. A pair is an acquire and its release.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Sample {
@@ -158,8 +181,8 @@ pub struct Results {
     pub processor: String,
     /// How often one writer could append 4 KiB and sync them, measured before each round.
     pub disk_syncs_per_second: Vec<f64>,
-    /// The times from SIGKILL of the leader to the next grant, in milliseconds.
-    pub failovers_ms: BTreeMap<Peer, Vec<f64>>,
+    /// The times from the failure of the leader to the next grant, in milliseconds.
+    pub failovers_ms: BTreeMap<Peer, BTreeMap<Failure, Vec<f64>>>,
 }
 
 fn unknown_program() -> String {

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::Args;
 use crate::load::{self, Timing};
-use crate::results::{Peer, Results, Workload, millis};
+use crate::results::{Failure, Peer, Results, Workload, millis};
 use crate::systems::{
     self, Api, Clients, Cluster, Empty, Etcd, EtcdGateway, Fencepost, Postgres, Redis, Security,
     System, ZooKeeper,
@@ -135,13 +135,13 @@ async fn measure_round(
 
 async fn fail_over(systems: &Systems, trials: usize, results: &mut Results) -> Result<()> {
     for (peer, system) in systems.iter().filter(|(peer, _)| peer.has_queue()) {
-        for _ in 0..trials {
-            let took = millis(systems::fail_over(&**system).await?);
-            eprintln!(
-                "leader of {} killed: next grant after {took:.0} ms",
-                peer.name()
-            );
-            results.failovers_ms.entry(*peer).or_default().push(took);
+        let times = results.failovers_ms.entry(*peer).or_default();
+        for failure in Failure::ALL {
+            for _ in 0..trials {
+                let took = millis(systems::fail_over(&**system, failure).await?);
+                eprintln!("{}, {failure}: next grant after {took:.0} ms", peer.name());
+                times.entry(failure).or_default().push(took);
+            }
         }
     }
     Ok(())

@@ -44,7 +44,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts the server again after [`kill`](Self::kill).
+    /// Starts the server again. Kills it first if it is still running or paused.
     pub fn restart(&self) -> Result<()> {
         self.stop();
         let mut command = self.command.lock().expect("no thread panics with the lock");
@@ -61,6 +61,15 @@ impl Server {
             // This fails only if the process has already ended.
             let _ = process.kill();
         }
+    }
+
+    /// Sends SIGSTOP. The connections of the process stay open, but it answers nothing.
+    pub fn pause(&self) -> Result<()> {
+        let pid = self.process().as_ref().map(Child::id);
+        let pid = pid.context("the server is not running")?.to_string();
+        let status = Command::new("kill").args(["-STOP", &pid]).status()?;
+        ensure!(status.success(), "cannot pause process {pid}");
+        Ok(())
     }
 
     fn stop(&self) {

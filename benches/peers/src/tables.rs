@@ -1,7 +1,7 @@
 //! The results as Markdown tables.
 
 use crate::common::{markdown::format_table, number::number, summary::Summary};
-use crate::results::{Peer, Results, Workload};
+use crate::results::{Failure, Peer, Results, Workload};
 
 /// The rates that are compared: the first is divided by the second.
 const RATIOS: [(Peer, Peer); 5] = [
@@ -30,17 +30,14 @@ pub fn write(results: &Results) -> String {
 
     if let Some(syncs) = Summary::of(results.disk_syncs_per_second.clone()) {
         text += &format!(
-            "\nThe machine has {} cores ({}), and the nodes run {}. One writer appends and syncs 4 KiB {} times per second.\n",
-            results.cores,
-            results.processor,
-            results.program,
+            "\nOn this disk, one writer appends and syncs 4 KiB {} times per second.\n",
             syncs.with_range()
         );
     }
     text
 }
 
-/// Formats the ratios, latencies and CPU times. The documents leave them out.
+/// Formats the ratios, latencies and CPU times, which the documents leave out, and names the machine and the build.
 pub fn for_developers(results: &Results) -> String {
     let (_, own_locks) = split_workloads(results);
 
@@ -70,7 +67,11 @@ pub fn for_developers(results: &Results) -> String {
             ))
         },
     );
-    [ratios(results, &own_locks), latencies, cpu_times].join("\n")
+    let setup = format!(
+        "The machine has {} cores ({}), and the nodes run {}.",
+        results.cores, results.processor, results.program
+    );
+    [ratios(results, &own_locks), latencies, cpu_times, setup].join("\n")
 }
 
 fn ratios(results: &Results, workloads: &[Workload]) -> String {
@@ -90,17 +91,14 @@ fn ratios(results: &Results, workloads: &[Workload]) -> String {
 fn waiting(results: &Results, one_lock: &[Workload]) -> String {
     let hand_overs = |workload| format!("hand-overs per second: {workload}");
     let mut columns: Vec<_> = one_lock.iter().map(hand_overs).collect();
-    columns.push("leader killed: ms until the next grant".to_owned());
+    columns.extend(Failure::ALL.map(|failure| format!("{failure}: ms until the next grant")));
     let rows = results.versions.keys().map(|peer| {
         let rate = |workload: &Workload| {
             results.summary(*peer, *workload, |sample| sample.pairs_per_second)
         };
-        let failover = results
-            .failovers_ms
-            .get(peer)
-            .cloned()
-            .and_then(Summary::of);
-        let cells = one_lock.iter().map(rate).chain([failover]);
+        let failovers = Failure::ALL
+            .map(|failure| Summary::of(results.failovers_ms.get(peer)?.get(&failure)?.clone()));
+        let cells = one_lock.iter().map(rate).chain(failovers);
         (
             row_name(results, *peer),
             cells.map(|cell| cell.map(Summary::with_range)).collect(),

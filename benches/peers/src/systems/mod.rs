@@ -21,6 +21,7 @@ use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
 use tokio::time::{sleep, timeout};
 
+use crate::results::Failure;
 use crate::server::Server;
 
 /// A client that takes one lock again and again.
@@ -85,11 +86,14 @@ async fn wait_for_grant(system: &dyn System, server: usize) {
     }
 }
 
-/// Kills the leader of a cluster of three, and returns the time until one of the others grants a lock.
-pub async fn fail_over(system: &dyn System) -> Result<Duration> {
+/// Makes the leader of a cluster of three fail, and returns the time until one of the others grants a lock.
+pub async fn fail_over(system: &dyn System, failure: Failure) -> Result<Duration> {
     let leader = system.leader().await?;
     let start = Instant::now();
-    system.servers()[leader].kill();
+    match failure {
+        Failure::Killed => system.servers()[leader].kill(),
+        Failure::Paused => system.servers()[leader].pause()?,
+    }
     tokio::select! {
         () = wait_for_grant(system, (leader + 1) % 3) => {}
         () = wait_for_grant(system, (leader + 2) % 3) => {}
