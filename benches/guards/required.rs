@@ -1,4 +1,4 @@
-//! Fenced transactions of several sizes in PostgreSQL or MySQL, with and without a required fence.
+//! Transactions of several sizes in PostgreSQL or MySQL: plain, fenced, and with a required fence.
 
 use fencepost_guards::{
     enforcement::{Dialect, RequiredFenceScript},
@@ -34,12 +34,17 @@ macro_rules! measurement {
                 for &(name, marks, rows) in sizes {
                     let mut variants = Vec::new();
                     // Each has its own database, because the requirement also adds triggers to the marks.
-                    for (name, is_required) in [("not required", false), (name, true)] {
+                    for (variant, raised_marks, is_required) in [
+                        ("plain", 0, false),
+                        ("fenced", marks, false),
+                        ("required", marks, true),
+                    ] {
                         let url = server.fresh("required").await;
                         let schema = schema($dialect, marks, rows, is_required);
-                        let writer = writer(&url, schema, marks, rows).await;
-                        variants.push(Variant::new(name, 0, vec![writer]));
+                        let writer = writer(&url, schema, raised_marks, rows).await;
+                        variants.push(Variant::new(variant, 0, vec![writer]));
                     }
+                    println!("{name}:");
                     rounds::measure(server_name, 1, variants).await;
                 }
             }
