@@ -9,7 +9,7 @@ use crate::{
 
 /// Formats the tables of `docs/benchmarks.md`.
 pub(crate) fn write(results: &Results) -> String {
-    [against_usual_libraries(results), setup(results)].join("\n")
+    against_usual_libraries(results)
 }
 
 /// Formats further figures, which show developers what limits a client. The documents leave them out.
@@ -29,6 +29,7 @@ pub(crate) fn for_developers(results: &Results) -> String {
         against_limits(results),
         hand_overs_on_streams(results),
         hand_overs_by_ttl(results),
+        setup(results),
     ];
     tables.retain(|table| !table.is_empty());
     tables.join("\n")

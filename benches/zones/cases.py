@@ -1,10 +1,6 @@
 """The groups of rows. Each has a function that measures one system."""
 
-import json
-import os
 import signal
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,7 +9,6 @@ from statistics import median
 
 import load
 import machine
-import programs
 from clusters import Cluster, CommandLineCluster, Fencepost, ZooKeeper
 from load import History, Load
 from network import FAR_ZONE, NEAR_ZONES, Network
@@ -75,7 +70,7 @@ class Run:
     def warm_up(self, cluster: Cluster, zone: int, slots: int) -> None:
         """Lets the JVMs compile their code. Where the network dominates, a short time suffices."""
         if isinstance(cluster, ZooKeeper):
-            duration_ms = self.warm_up_seconds * 1000 / 5
+            duration_ms = self.warm_up_seconds * 1000
             load.run(cluster, zone, Load(duration_ms, 0, holders=16, resources=4, slots=slots))
 
 
@@ -237,31 +232,3 @@ def _command_ms(cluster: Cluster, zone: int, command: list[str]) -> float:
     began = time.monotonic()
     cluster.run(zone, *command)
     return (time.monotonic() - began) * 1000
-
-
-def loopback(run: Run) -> None:
-    """Lets benches/clients measure the Java client and Curator, in turns."""
-    columns = {"hand-overs": Fencepost.name, "short-ttl-hand-overs": SHORT_TTL_COLUMN}
-    command = ["benches/clients/run", "java", "--no-variants", "--no-leases"]
-    command += [f"--cases={','.join(columns)}", f"--rounds={run.rounds}"]
-    command += [f"--warm-up={run.warm_up_seconds}s"]
-    environment = os.environ | {"FENCEPOST_TEST_BINARY": str(programs.fencepost())}
-    with run.watching_machine("loopback"):
-        done = subprocess.run(command, cwd=programs.ROOT, env=environment, stdout=sys.stderr)
-    if done.returncode != 0:
-        raise InvalidError(f"`{' '.join(command)}` exited with {done.returncode}")
-    results = json.loads((programs.ROOT / "target/client-benchmark/partial.json").read_text())
-    if results["has_leader_changed"]:
-        raise InvalidError("a leader changed during the case")
-
-    def rates(api: str, case: str) -> list[float]:
-        turns = (turn for turn in results["turns"] if turn["contender"]["api"] == api)
-        return [turn["locks_per_second"] for turn in turns if turn["case"] == case]
-
-    row = "hand-overs a second on loopback, in Java"
-    run.report.add(row, ZooKeeper.name, with_range([r for c in columns for r in rates("usual", c)]))
-    for case, column in columns.items():
-        own, curator = rates("client", case), rates("usual", case)
-        run.report.add(row, column, with_range(own))
-        ratios = [ours / theirs for ours, theirs in zip(own, curator, strict=True)]
-        run.report.add("the same ÷ Curator", column, with_range(ratios))

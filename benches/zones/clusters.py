@@ -248,19 +248,18 @@ class Etcd(CommandLineCluster):
 
     @classmethod
     def prepare(cls) -> None:
-        programs.installed("etcd", "etcd-server")
-        programs.installed("etcdctl", "etcd-client")
+        programs.etcd_directory()
         programs.go_load()
 
     def version(self) -> str:
-        return output_of("etcd", "--version").split()[2]
+        return output_of(str(programs.etcd_directory() / "etcd"), "--version").split()[2]
 
     def hold_command(self) -> list[str]:
         return [*self._etcdctl(ALL_ENDPOINTS), "lock", "command", "true"]
 
     def _etcdctl(self, endpoints: str) -> list[str]:
         tls = ["--cacert=ca.pem", "--cert=client.pem", "--key=client-key.pem"] if self.tls else []
-        return ["etcdctl", f"--endpoints={endpoints}", *tls]
+        return [str(programs.etcd_directory() / "etcdctl"), f"--endpoints={endpoints}", *tls]
 
     def _transfer_leadership(self, leader: int, successor: int) -> None:
         etcdctl = self._etcdctl(endpoint(leader))
@@ -273,7 +272,7 @@ class Etcd(CommandLineCluster):
         clients = f"{'https' if self.tls else 'http'}://{endpoint(zone)}"
         tls = ["--cert-file=node.pem", "--key-file=node-key.pem", "--trusted-ca-file=ca.pem"]
         return [
-            "etcd",
+            str(programs.etcd_directory() / "etcd"),
             f"--name={zone}",
             f"--data-dir=data-{zone}",
             "--logger=zap",

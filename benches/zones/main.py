@@ -11,7 +11,6 @@ groups of rows:
   jobs      32 workers with 32 slots and jobs of 200 ms, with round trips of 2 ms and syncs of 4 ms
   restarts  an acquire before and after the leader's restart, with one node 30 ms away
   commands  `fencepost hold` and `etcdctl lock` with TLS, while one node is near, far or off
-  loopback  hand-overs a second of the Java client and of Curator, measured by benches/clients
 """
 
 import argparse
@@ -31,8 +30,8 @@ from processes import InvalidError
 from report import Report
 
 EPILOG = """\
-It needs root, iproute2, a C compiler and Go. etcd and etcdctl come from PATH (Debian: etcd-server
-and etcd-client). ZooKeeper needs JDK 17 and Maven, and `loopback` also needs Rust.
+It needs root, iproute2, a C compiler and Go. ZooKeeper needs JDK 17 and Maven.
+benches/servers/install builds or downloads etcd and ZooKeeper.
 FENCEPOST_BINARY names an optimized `fencepost`, which saves its build. The client libraries are
 always those of this checkout.
 
@@ -64,7 +63,6 @@ GROUPS = {
     "restarts": Group(cases.restarts, (Fencepost, Etcd)),
     "commands": Group(cases.commands, (Fencepost, Etcd), tls=True),
 }
-LOOPBACK = "loopback"
 
 
 def whole_number(least: int, most: int) -> Callable[[str], int]:
@@ -89,7 +87,7 @@ def parse_arguments() -> argparse.Namespace:
         "--systems",
         default=",".join(SYSTEMS),
         metavar="LIST",
-        help="the systems to measure (default: %(default)s); `loopback` needs the first and last",
+        help="the systems to measure (default: %(default)s)",
     )
     add(
         "--round-trip",
@@ -105,20 +103,20 @@ def parse_arguments() -> argparse.Namespace:
         type=whole_number(1, 1000),
         default=4,
         metavar="N",
-        help="restarts by each signal, and turns on loopback (default: %(default)s)",
+        help="restarts by each signal (default: %(default)s)",
     )
     add(
         "--warm-up",
         type=whole_number(1, 600),
-        default=20,
+        default=4,
         metavar="SECONDS",
-        help="warm-up of each JVM on loopback; other groups take a fifth (default: %(default)s)",
+        help="warm-up of ZooKeeper before each group (default: %(default)s)",
     )
     add("--allow-busy", action="store_true", help="on a busy machine, only mark the table as rough")
     add("--write-docs", action="store_true", help="replace the table in docs/benchmarks.md")
     arguments = parser.parse_args()
     arguments.systems = arguments.systems.split(",")
-    all_groups = [*GROUPS, LOOPBACK]
+    all_groups = list(GROUPS)
     for chosen, known in ((arguments.groups, all_groups), (arguments.systems, list(SYSTEMS))):
         for name in set(chosen) - set(known):
             parser.error(f"{name!r} is not one of {', '.join(known)}")
@@ -149,8 +147,7 @@ def measure(arguments: argparse.Namespace) -> Report:
         for system in group.systems
         if name in arguments.groups and system in chosen
     ]
-    has_loopback = LOOPBACK in arguments.groups and {Fencepost, ZooKeeper} <= chosen
-    if not plan and not has_loopback:
+    if not plan:
         sys.exit("These groups have no rows for these systems: see --help.")
     if os.geteuid() != 0:
         sys.exit("Network namespaces need root.")
@@ -167,9 +164,6 @@ def measure(arguments: argparse.Namespace) -> Report:
             with recording_failure(report, what), system(network, tls=group.tls) as cluster:
                 report.versions[cluster.name] = cluster.version()
                 group.measure(run, cluster)
-        if has_loopback:
-            with recording_failure(report, LOOPBACK):
-                cases.loopback(run)
     return report
 
 
@@ -184,7 +178,7 @@ def main() -> None:
         sys.exit(str(error))
     except KeyboardInterrupt:
         sys.exit("Interrupted.")
-    print(report.markdown(), end="", flush=True)
+    print(report.markdown(), report.setup(), sep="\n", flush=True)
     problems = report.failures
     if report.disturbances and not arguments.allow_busy:
         problems = [*problems, *report.disturbances, "Use an idle machine, or pass --allow-busy."]

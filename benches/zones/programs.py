@@ -41,6 +41,13 @@ def fencepost() -> Path:
 
 
 @cache
+def etcd_directory() -> Path:
+    """The directory of etcd and etcdctl."""
+    _build("benches/servers/install", "etcd", "etcdctl")
+    return ROOT / "target/bench-servers"
+
+
+@cache
 def go_load() -> Path:
     _build(".ci/clients/go", "zones")
     return ROOT / "target/clients/go/zones-load"

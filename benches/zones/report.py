@@ -34,15 +34,19 @@ class Report:
         lines = ["| case | " + " | ".join(COLUMNS) + " |", "|---" * (len(COLUMNS) + 1) + "|"]
         for row, cells in self._rows.items():
             lines.append(f"| {row} | " + " | ".join(cells.get(it, "") for it in COLUMNS) + " |")
+        if self.disturbances:
+            lines += ["", "**The machine was busy, so these figures are rough.**"]
+        if self.failures:
+            lines += ["", "**Some cases failed.**"]
+        return "\n".join(lines) + "\n"
+
+    def setup(self) -> str:
+        """Names the machine and the builds. The page does so once, for all of its tables."""
         versions = ", ".join(f"{name} {version}" for name, version in self.versions.items())
-        notes = [
-            f"The machine has {machine.description()}.",
-            f"Other programs used at most {self.other_cores:.2f} cores during a case.",
-            *([f"Versions: {versions}."] if versions else []),
-            *(["**The machine was busy, so these figures are rough.**"] * bool(self.disturbances)),
-            *(["**Some cases failed.**"] * bool(self.failures)),
-        ]
-        return "\n".join([*lines, "", *notes]) + "\n"
+        return (
+            f"The machine has {machine.description()}. Versions: {versions}.\n"
+            f"Other programs used at most {self.other_cores:.2f} cores during a case."
+        )
 
     def write_docs(self) -> None:
         head, begin, rest = PAGE.read_text().partition(BEGIN)
