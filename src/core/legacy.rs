@@ -1,4 +1,4 @@
-//! The names that methods and variants had in release 0fe82ac.
+//! The names that methods and variants had in the first release.
 //!
 //! Rust allows them only in the crate of their type. The module `legacy` of the crate `fencepost` has the old paths.
 
