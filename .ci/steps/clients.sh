@@ -1,9 +1,16 @@
 # shellcheck shell=bash
 # The client libraries and the web page.
 
+# The programs that the Rust tests start.
 step_clients() {
-    each_client check build
+    each_client build
 }
+
+# The generated code, the lints and the unit tests of one client.
+step_go() { .ci/clients/go check; }
+step_java() { .ci/clients/java check; }
+step_python() { .ci/clients/python check; }
+step_typescript() { .ci/clients/typescript check; }
 
 # Needs what the step `clients` has built. Variants of `failed_nodes` and `one_name_for_all_nodes` run only for Rust.
 step_conformance() {

@@ -1,0 +1,75 @@
+# shellcheck shell=bash
+# The steps that a whole run leaves out while their inputs are unchanged. The long run has all of them.
+#
+# .ci/passed has a hash of the inputs with which each of these steps last passed. So the decision needs no base commit, and a
+# change cannot slip through between two runs: the step runs every time until `.ci/run --record` has stored its new hash.
+
+readonly conditional_steps=(go java python typescript page payment alerts chart logrotate release_refusals publish openapi generated benches client_apis rust_api)
+readonly passed=.ci/passed
+readonly passed_here=target/ci-passed
+
+# inputs STEP: prints a text that changes whenever the step must run again. Paths are git's, in which `*` also matches `/`.
+inputs() {
+    local library=(".ci/clients/$1" .ci/databases "clients/$1" "benches/clients/$1" proto/fencepost docs/reference/sql.md)
+    local python_tools=(.ci/clients/python clients/python/{constraints.txt,pyproject.toml})
+    local deploy_test=(.ci/steps/deployment.sh tests/deploy/common.sh src/server/config)
+    case "$1" in
+    go) files "${library[@]}" 'benches/*.go' ;;
+    java) files "${library[@]}" benches/zones/java ;;
+    python) files "${library[@]}" benches/zones deploy/{set-home,releasing/home} tests/deploy tests/json-api ;;
+    typescript) files "${library[@]}" ;;
+    page) files .ci/ui src/cli/commands/ui/page tests/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
+    payment) files .ci/steps/guards.sh "${python_tools[@]}" clients/python/src examples/recipes tests/recipes ;;
+    alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/alerts-test.yaml ;;
+    chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh,render} docs/kubernetes.md ;;
+    logrotate) files "${deploy_test[@]}" deploy/{logrotate,three-nodes.toml} tests/deploy/logrotate 'src/server/*audit*' ;;
+    release_refusals) files .ci/steps/release.sh deploy tests/deploy/{common.sh,release} '*Cargo.toml' ;;
+    publish) files .ci/publish "${python_tools[@]}" deploy/{publish,releasing} tests/rehearsal ;;
+    openapi) files .ci/steps/json-api.sh Cargo.lock proto src/server/api tests/json-api tests/deploy/common.sh ;;
+    generated) files proto/fencepost src/{proto,server}/generated tests/{generator,side} ;;
+    benches) files .ci/steps/lints.sh clippy.toml benches src/{client,core,proto} clients/go tests/{generator,side} '*/rust_driver.rs' ;;
+    client_apis) files .ci/clients clients proto/fencepost/v1 ':!*.md' ':!*_test.go' ':!clients/*/tests*' ;;
+    rust_api)
+        files .ci/{rust-api,declarations.awk,clients/releases.sh} Cargo.toml 'src/*/Cargo.toml'
+        existing_files 'src/*.rs' ':!src/cli' | xargs -0 awk -f .ci/declarations.awk
+        ;;
+    *) return 1 ;;
+    esac
+}
+
+# existing_files PATH...: also lists files that are not committed yet.
+existing_files() {
+    local file
+    git ls-files -z --cached --others --exclude-standard -- "$@" | LC_ALL=C sort -zu | while IFS= read -rd '' file; do
+        [[ ! -f "$file" ]] || printf '%s\0' "$file"
+    done
+}
+
+files() {
+    existing_files "$@" | xargs -0r sha256sum
+}
+
+is_conditional() {
+    [[ " ${conditional_steps[*]} " == *" $1 "* ]]
+}
+
+# Prints the line that .ci/passed has if the step has passed with the present inputs.
+passed_line() {
+    local hash
+    hash="$(inputs "$1" | sha256sum)" || return
+    echo "$1 ${hash:0:16}"
+}
+
+# Copies the passes of this checkout into .ci/passed, unless their inputs have changed since.
+record_passes() {
+    local step line lines=""
+    for step in "${conditional_steps[@]}"; do
+        line="$(passed_line "$step")"
+        if ! grep -qsxF "$line" "$passed" "$passed_here"; then
+            echo "has not passed with the present files: $step" >&2
+            line="$(grep -s "^$step " "$passed")" || continue
+        fi
+        lines+="$line"$'\n'
+    done
+    printf %s "$lines" >"$passed"
+}
