@@ -146,8 +146,8 @@ type StatusResponse struct {
 	Version string `protobuf:"bytes,14,opt,name=version,proto3" json:"version,omitempty"`
 	// Milliseconds since the process started.
 	UptimeMs uint64 `protobuf:"varint,15,opt,name=uptime_ms,json=uptimeMs,proto3" json:"uptime_ms,omitempty"`
-	// Whether this node is in contact with its cluster: within the last two seconds (or the longest election
-	// timeout, if that is longer) it heard from a leader or, as the leader, from a quorum. If not, nothing can
+	// Whether this node is in contact with its cluster: within the last two seconds (or the setting
+	// `election_max`, if that is longer) it heard from a leader or, as the leader, from a quorum. If not, nothing can
 	// be acquired or renewed through this node, and header.leader may be out of date.
 	InTouch bool `protobuf:"varint,16,opt,name=in_touch,json=inTouch,proto3" json:"in_touch,omitempty"`
 	// The number of waiters in this node's state, and its limit.

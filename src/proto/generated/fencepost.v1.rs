@@ -1969,8 +1969,8 @@ pub struct StatusResponse {
     /// Milliseconds since the process started.
     #[prost(uint64, tag = "15")]
     pub uptime_ms: u64,
-    /// Whether this node is in contact with its cluster: within the last two seconds (or the longest election
-    /// timeout, if that is longer) it heard from a leader or, as the leader, from a quorum. If not, nothing can
+    /// Whether this node is in contact with its cluster: within the last two seconds (or the setting
+    /// `election_max`, if that is longer) it heard from a leader or, as the leader, from a quorum. If not, nothing can
     /// be acquired or renewed through this node, and header.leader may be out of date.
     #[prost(bool, tag = "16")]
     pub in_touch: bool,

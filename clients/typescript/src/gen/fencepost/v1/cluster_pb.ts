@@ -127,8 +127,8 @@ export type StatusResponse = Message<"fencepost.v1.StatusResponse"> & {
   uptimeMs: bigint;
 
   /**
-   * Whether this node is in contact with its cluster: within the last two seconds (or the longest election
-   * timeout, if that is longer) it heard from a leader or, as the leader, from a quorum. If not, nothing can
+   * Whether this node is in contact with its cluster: within the last two seconds (or the setting
+   * `election_max`, if that is longer) it heard from a leader or, as the leader, from a quorum. If not, nothing can
    * be acquired or renewed through this node, and header.leader may be out of date.
    *
    * @generated from field: bool in_touch = 16;
