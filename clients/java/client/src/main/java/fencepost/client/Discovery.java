@@ -176,7 +176,10 @@ final class Discovery {
     Deadline end = Deadline.after(2 * timeoutMs + Backoff.ATTEMPT_MAX_MS);
     Reply reply;
     while ((reply = replies.poll(end.remainingMs(), MILLISECONDS)) != null && reply != LAST) {
-      if (reply.failure != null) {
+      if (mayBeFromStranger(reply)) {
+        String why = " is no longer a member";
+        failures.add(new CallFailedException(Status.UNAVAILABLE, reply.node + why));
+      } else if (reply.failure != null) {
         failures.add(reply.failure);
       } else if (reply.status.getHeader().getClusterId().equals(cluster.id())
           && !cluster.isDisputed()) {
@@ -203,6 +206,16 @@ final class Discovery {
           .orElseGet(() -> new CallFailedException(Status.UNAVAILABLE, "no address is known"));
     }
     return members;
+  }
+
+  /** Any cluster may have taken over an outdated address, so its status or refusal is ignored. */
+  private boolean mayBeFromStranger(Reply reply) {
+    if (cluster.isDisputed() || !router.isOutdated(reply.node)) {
+      return false;
+    }
+    return reply.failure != null
+        ? !reply.failure.isRetryable()
+        : !reply.status.getHeader().getClusterId().equals(cluster.id());
   }
 
   /**

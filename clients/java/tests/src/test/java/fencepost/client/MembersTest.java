@@ -154,6 +154,35 @@ class MembersTest {
   }
 
   @Test
+  void surveyIgnoresAnotherClusterAtAnOutdatedEndpoint() throws Exception {
+    var client = movedClient(nodes.address(0), nodes.address(1));
+    String ownId = nodes.ids.get(1);
+    nodes.ids.set(0, "b".repeat(32));
+    var inspections = new AtomicInteger();
+    var failuresLeft = new AtomicInteger();
+    var usual = nodes.script;
+    nodes.script =
+        call -> {
+          boolean isStatus = call.request() instanceof StatusRequest;
+          if (call.node() == 0) {
+            // With this floor, the other cluster could replace the known one.
+            return isStatus ? StatusResponse.newBuilder().setFloor(1) : null;
+          }
+          if (!isStatus && inspections.getAndIncrement() == 0) {
+            // One response of a third cluster starts the surveys, which the member misses at first.
+            nodes.ids.set(1, "c".repeat(32));
+            failuresLeft.set(3);
+          } else if (isStatus && failuresLeft.getAndDecrement() > 0) {
+            nodes.ids.set(1, ownId);
+            return FakeCluster.error(Status.UNAVAILABLE, Map.of());
+          }
+          return usual.apply(call);
+        };
+    client.inspect("r");
+    assertFalse(inspectedNodes().contains(0));
+  }
+
+  @Test
   void asksOtherNodesIfTheCurrentOneGivesNoList() throws Exception {
     var client = clientAtLeader();
     var usual = nodes.script;
