@@ -108,7 +108,7 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (response, error) {
 	}
 	if c.credentials.isOutdatedRefusal(err, generation) {
 		a.wasCut, err = true, withCode(codes.Unavailable, err)
-	} else if err != nil && isRetryable(err) && errorInfo(err) == nil {
+	} else if err != nil && isRetryable(err) && errorInfo(err) == nil && c.memory == nil {
 		err = annotate("", err, c.router.advice())
 	}
 	return result, err

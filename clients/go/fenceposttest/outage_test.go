@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,6 +47,18 @@ func TestOutageEndsLeasesAndShortWaits(t *testing.T) {
 		cluster.Close()
 		if got := fmt.Sprint(slices.Compact(events)); got != "[acquired/ not_acquired/unavailable renewal_failed/ lost/ acquired/ lost/]" {
 			t.Error(got)
+		}
+	})
+}
+
+func TestOutageGivesNoAdviceOnAddresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := fenceposttest.NewIsolatedCluster()
+		defer cluster.Close()
+		cluster.SetAvailable(false)
+		_, err := cluster.Client().Lock(t.Context(), "r")
+		if err == nil || strings.Contains(err.Error(), "FENCEPOST_ENDPOINTS") {
+			t.Errorf("got %v", err)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import pytest
 from fake_cluster import PATIENCE, eventually
 
 from fencepost import (
+    CallFailedError,
     ClientClosedError,
     CurrentHolder,
     FencepostError,
@@ -170,3 +171,10 @@ def test_isolated_cluster_has_low_tokens_with_any_issuer(issuer):
         assert lease.token < MemoryCluster.isolated().occupy("r")
     with pytest.raises(ValueError, match="invalid issuer"):
         MemoryCluster.isolated("")
+
+
+def test_outage_gives_no_advice_on_addresses(memory):
+    memory.set_available(False)
+    with memory.client(timeout=0.2) as client, pytest.raises(CallFailedError) as raised:
+        client.inspect("r")
+    assert "FENCEPOST_" not in str(raised.value)

@@ -11,6 +11,11 @@ interface Channels {
   /** The address is an IP address and a port. The endpoint is the name that TLS verifies. */
   ManagedChannel open(String endpoint, String address);
 
+  /** Returns whether the channels ignore their addresses. */
+  default boolean isInMemory() {
+    return false;
+  }
+
   /** Returns a number that changes when all earlier channels have become useless. */
   default int generation() {
     return 0;

@@ -18,6 +18,20 @@ final class MemoryChannel extends ManagedChannel {
     this.node = node;
   }
 
+  static Channels to(MemoryNode node) {
+    return new Channels() {
+      @Override
+      public ManagedChannel open(String endpoint, String address) {
+        return new MemoryChannel(node);
+      }
+
+      @Override
+      public boolean isInMemory() {
+        return true;
+      }
+    };
+  }
+
   @Override
   public <Q, R> ClientCall<Q, R> newCall(MethodDescriptor<Q, R> method, CallOptions options) {
     return new ClientCall<>() {

@@ -90,11 +90,7 @@ public final class MemoryCluster implements AutoCloseable {
     own.timeoutMs = options.timeoutMs;
     own.listener = options.listener;
     own.singleCalls = true;
-    var client =
-        Versions.load(
-            () ->
-                new FencepostClient(
-                    own, ENDPOINTS, (endpoint, address) -> new MemoryChannel(node)));
+    var client = Versions.load(() -> new FencepostClient(own, ENDPOINTS, MemoryChannel.to(node)));
     clients.add(client);
     return client;
   }

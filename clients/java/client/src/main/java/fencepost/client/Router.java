@@ -180,6 +180,9 @@ final class Router {
 
   /** Continues the message of an error that no node has explained. */
   String advice() {
+    if (channels.isInMemory()) {
+      return "";
+    }
     return endpoints.stream().map(Endpoint::problem).collect(joining())
         + "; check that the cluster runs at "
         + endpoints.stream().map(endpoint -> endpoint.address).collect(joining(","))

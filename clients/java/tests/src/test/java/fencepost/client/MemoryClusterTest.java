@@ -1,6 +1,7 @@
 package fencepost.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -41,6 +42,15 @@ class MemoryClusterTest {
     cluster.revoke("r");
     assertTrue(waiter.get().token() > token);
     assertEquals(Optional.of("test"), waiter.get().sequencer().issuer());
+  }
+
+  @Test
+  void outageGivesNoAdviceOnAddresses() {
+    var impatient = cluster.client(ClientOptions.defaults().timeout(Duration.ofSeconds(1)));
+    cluster.setAvailable(false);
+    String message =
+        assertThrows(CallFailedException.class, () -> impatient.inspect("r")).getMessage();
+    assertFalse(message.contains("FENCEPOST_ENDPOINTS"), message);
   }
 
   @Test
