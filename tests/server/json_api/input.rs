@@ -173,6 +173,8 @@ async fn requests_work_as_programs_and_editors_write_them() {
             r#"{"resource": "r", "ttl_ms": 6.0e4, "name": null, "wait_ms": 0.0}"#,
         ),
         request("acquire", format!("{VALID:4096}")),
+        // A ticket that was copied from a web page can have no-break spaces around it.
+        request("acquire", format!("\u{a0}{VALID}\u{a0}\n")),
         plain.replace("application/json", "Application/JSON; charset=utf-8"),
         plain.replace("1.1\r\nHost: localhost", "1.0"),
         plain.replace("localhost", "[::1]:7100"),

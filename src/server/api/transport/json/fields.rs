@@ -32,7 +32,7 @@ const DEFAULT_NAME: &str = "http";
 const QUOTED_CHARS_MAX: usize = 40;
 
 /// Some editors of Windows begin a file with it.
-const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Operation {
@@ -209,7 +209,10 @@ struct Fields(Vec<(String, Value)>);
 
 impl Fields {
     fn parse(body: &[u8], known: &[&str]) -> Result<Self, Failure> {
-        let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
+        // The clients ignore the same characters around a ticket.
+        let is_padding = |c: char| c.is_whitespace() || c == BYTE_ORDER_MARK;
+        let trimmed = std::str::from_utf8(body).map(|text| text.trim_matches(is_padding));
+        let body = trimmed.map_or(body, str::as_bytes);
         let fields: Fields = serde_json::from_slice(body).map_err(|error| {
             let mut failure = Failure::invalid("body", "must be a JSON object in UTF-8");
             // The other errors repeat the value.
