@@ -19,6 +19,13 @@ pub(in crate::api) struct ValidatedInspect {
     pub(in crate::api) holder: Option<Holder>,
 }
 
+#[derive(Debug)]
+pub(in crate::api) struct ValidatedWithdraw {
+    pub(in crate::api) leaving: Withdrawal,
+    pub(in crate::api) resource: ResourceName,
+    pub(in crate::api) id: RequestId,
+}
+
 /// Identifies a grant. All three parts must match.
 #[derive(Clone, Debug)]
 pub(in crate::api) struct GrantKey {
@@ -56,15 +63,22 @@ pub(in crate::api) fn acquire(request: &v1::AcquireRequest) -> Result<Acquire, F
     })
 }
 
-pub(in crate::api) fn withdraw(request: &v1::WithdrawRequest) -> Result<Withdrawal, Failure> {
+pub(in crate::api) fn withdraw(
+    request: &v1::WithdrawRequest,
+) -> Result<ValidatedWithdraw, Failure> {
     let resource = resource("", &request.resource)?;
     let holder = holder("", &request.holder)?;
     // `asked_at` is only validated. A forgotten request is in no queue, so an old withdrawal has
     // nothing to remove.
     request.asked_at.as_ref().map(asked_at).transpose()?;
-    Ok(Withdrawal {
-        request: RequestKey::new(&request_id(&request.request_id)?, &resource, &holder),
-        attempt: request.attempt.max(1),
+    let id = request_id(&request.request_id)?;
+    Ok(ValidatedWithdraw {
+        leaving: Withdrawal {
+            request: RequestKey::new(&id, &resource, &holder),
+            attempt: request.attempt.max(1),
+        },
+        resource,
+        id,
     })
 }
 
@@ -356,7 +370,7 @@ mod tests {
             request_id: Bytes::from_static(b"id"),
             ..v1::WithdrawRequest::default()
         });
-        let validated = validated.unwrap();
+        let validated = validated.unwrap().leaving;
         assert_eq!(validated.request, acquire(&valid()).unwrap().request);
         assert_eq!(validated.attempt, 1);
         let (field, _) = field_and_limit(withdraw(&v1::WithdrawRequest {

@@ -2,10 +2,7 @@
 
 use std::time::Instant;
 
-use fencepost_core::{
-    grant::{LeftHow, RequestId},
-    resource::ResourceName,
-};
+use fencepost_core::grant::LeftHow;
 use fencepost_issuer::{Command, Outcome, Replica, WithdrawOutcome, Withdrawal};
 use fencepost_proto::{
     failure::{Effect, Failure},
@@ -14,7 +11,10 @@ use fencepost_proto::{
 
 use crate::{
     api::{
-        base::{CallError, Priority, validate},
+        base::{
+            CallError, Priority,
+            validate::{self, ValidatedWithdraw},
+        },
         methods::{Backend, Execution, Method, propose::outcome_mismatch},
     },
     clock,
@@ -25,13 +25,6 @@ use super::outcome::forgotten_request;
 #[derive(Debug)]
 pub(in crate::api) struct Withdraw;
 
-#[derive(Debug)]
-pub(in crate::api) struct ValidatedWithdraw {
-    leaving: Withdrawal,
-    resource: ResourceName,
-    id: RequestId,
-}
-
 impl Method for Withdraw {
     const PRIORITY: Priority = Priority::High;
     type Request = v1::WithdrawRequest;
@@ -39,11 +32,7 @@ impl Method for Withdraw {
     type Validated = ValidatedWithdraw;
 
     fn validate(request: &Self::Request) -> Result<ValidatedWithdraw, Failure> {
-        Ok(ValidatedWithdraw {
-            leaving: validate::withdraw(request)?,
-            resource: validate::resource("", &request.resource)?,
-            id: validate::request_id(&request.request_id)?,
-        })
+        validate::withdraw(request)
     }
 
     async fn execute(
