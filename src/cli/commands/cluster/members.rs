@@ -9,7 +9,6 @@ use crate::session::health;
 use crate::text::duration;
 use fencepost::{ErrorKind, Member};
 use serde::Serialize;
-use std::io::Write;
 use std::time::Duration;
 
 /// The pause before a refused promotion is repeated.
@@ -146,12 +145,11 @@ async fn warn_if_second_member(caller: &Caller, added: u64) {
         .iter()
         .filter(|member| member.node_id != added);
     if let (Some(first), None) = (others.next(), others.next()) {
-        let _ = writeln!(
-            console::stderr(),
-            "fencepost: warning: if `peers` of node {} names only itself, it could form a second cluster with an empty \
+        let _ = console::warn([format!(
+            "if `peers` of node {} names only itself, it could form a second cluster with an empty \
              data directory\n  When all nodes are added, list them in its `peers`, set `join`, and restart it.",
             first.node_id
-        );
+        )]);
     }
 }
 

@@ -2,25 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fencepost::{Address, Client, NodeSecurity};
+use fencepost::NodeSecurity;
 use fencepost_tls::chain::EXPIRY_WARNING_S;
 use time::OffsetDateTime;
-use tokio::task::JoinSet;
 
 use crate::text::time::utc;
 
-/// Asks the nodes at `addresses`. `access_file_hash` is that of the cluster's directory, if the command has one.
-pub(super) async fn warnings(
-    client: &Client,
-    addresses: BTreeMap<u64, Address>,
+/// `access_file_hash` is that of the cluster's directory, if the command has one.
+pub(super) fn warnings(
+    nodes: &BTreeMap<u64, NodeSecurity>,
     access_file_hash: Option<u64>,
 ) -> Vec<String> {
-    let mut calls = JoinSet::new();
-    for (id, address) in addresses {
-        let client = client.clone();
-        calls.spawn(async move { Some((id, client.security_of(&address).await.ok()?)) });
-    }
-    let nodes = BTreeMap::from_iter(calls.join_all().await.into_iter().flatten());
     let now = OffsetDateTime::now_utc().unix_timestamp().unsigned_abs();
     let expiring = nodes.iter().filter_map(|(id, node)| {
         let end = node.tls_expires_at?;
@@ -33,7 +25,7 @@ pub(super) async fn warnings(
         })
     });
     expiring
-        .chain(compare_access_files(&nodes, access_file_hash))
+        .chain(compare_access_files(nodes, access_file_hash))
         .collect()
 }
 

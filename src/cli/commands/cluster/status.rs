@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use fencepost::{Client, Member, NodeStatus};
+use fencepost::{Address, Member, NodeStatus};
+use futures_util::future::join_all;
 use serde::Serialize;
-use tokio::task::JoinSet;
 
 use super::security;
 use crate::output::console;
@@ -43,11 +43,15 @@ pub(super) async fn run(
     let health = health::check(&caller.client).await;
     let health = health.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
     let disagreement_index = find_disagreement(&health.members);
-    let addresses = health.addresses.clone();
-    let (avoids_leading, warnings) = tokio::join!(
-        ask_who_avoids_leading(&caller.client, &health),
-        security::warnings(&caller.client, addresses, access_file_hash)
+    let (client, addresses) = (&caller.client, &health.addresses);
+    let (settings, files) = tokio::join!(
+        ask_each(addresses, |address| client.settings_of(address)),
+        ask_each(addresses, |address| client.security_of(address))
     );
+    let avoids_leading: BTreeMap<u64, bool> = settings
+        .into_iter()
+        .filter_map(|(id, node)| Some((id, node.avoids_leading?)))
+        .collect();
     let node_json = |node| NodeJson::new(node, &avoids_leading);
     let json = ClusterJson {
         seen_by: &health.view,
@@ -56,7 +60,7 @@ pub(super) async fn run(
         failures_survived: health.failures_survived(),
     };
     caller.print(&table(&health, &avoids_leading, disagreement_index), &json)?;
-    console::warn(warnings)?;
+    console::warn(security::warnings(&files, access_file_hash))?;
     require_quorum(&health.view)?;
     let mut conditions = health.members.iter().map(|node| node.condition);
     let has_problem = conditions.any(|it| it != Condition::Ready) || disagreement_index.is_some();
@@ -66,16 +70,19 @@ pub(super) async fn run(
     }
 }
 
-/// Returns the setting `avoid_leading` of the nodes that report it.
-async fn ask_who_avoids_leading(client: &Client, health: &Health) -> BTreeMap<u64, bool> {
-    let mut calls = JoinSet::new();
-    for (id, address) in health.addresses.clone() {
-        let client = client.clone();
-        calls.spawn(
-            async move { Some((id, client.settings_of(&address).await.ok()?.avoids_leading?)) },
-        );
-    }
-    calls.join_all().await.into_iter().flatten().collect()
+/// Asks all nodes at once, and returns the answers by node id. A node whose call fails is left out.
+async fn ask_each<'a, T, E, F>(
+    addresses: &'a BTreeMap<u64, Address>,
+    ask: impl Fn(&'a Address) -> F,
+) -> BTreeMap<u64, T>
+where
+    F: Future<Output = Result<T, E>>,
+{
+    let answers = join_all(addresses.values().map(ask)).await;
+    let answers = addresses.keys().zip(answers);
+    answers
+        .filter_map(|(id, answer)| Some((*id, answer.ok()?)))
+        .collect()
 }
 
 /// Returns the highest index at which two nodes have different states. This must never happen.
