@@ -343,3 +343,30 @@ fn a_signal_ends_the_read_of_a_file_that_hangs() {
     running.signal(Signal::TERM);
     assert_eq!(running.end().signal(), Some(Signal::TERM.as_raw()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_short_command_waits_for_the_release_of_a_semaphores_queue() {
+    const DELAY: std::time::Duration = std::time::Duration::from_millis(300);
+    let (arrival, arrivals) = std::sync::mpsc::channel();
+    let node = FakeNode::start(move |call, before| match (call, before) {
+        // The hold releases the queue lock in the background as soon as it has its slot.
+        ("release", 0) => {
+            arrival.send(std::time::Instant::now()).unwrap();
+            Action::Slow(DELAY, Box::new(Action::Answer))
+        }
+        _ => Action::Answer,
+    })
+    .await;
+    // Behind another waiter, the hold must join the queue.
+    node.configure(|node| node.grants = vec![grant("jobs/slots/queue", "other", 7)]);
+    let files = tempfile::tempdir().unwrap();
+    let options = ["--slots", "1", "--wait", "1m"];
+    expect_code(hold(&node, &options, "true", files.path()), 0);
+
+    assert!(arrivals.try_recv().unwrap().elapsed() >= DELAY);
+    let releases = node.releases();
+    for resource in ["jobs/slots/queue", "jobs/slots/0"] {
+        let is_released = releases.iter().any(|it| it.resource == resource);
+        assert!(is_released, "{resource}: {releases:?}");
+    }
+}
