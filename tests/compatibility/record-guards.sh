@@ -1,15 +1,12 @@
 #!/usr/bin/env bash
 # Records in DIRECTORY what BINARY stores for a required fence in MySQL, for a file, and for Redis commands.
-# Each mark has the issuer prod, the resource orders/42 and the token 7.
+# BINARY must be 0.1.4 or later. Each mark has the issuer prod, the resource orders/42 and the token 7.
 set -euo pipefail
 if (($# != 2)); then
     echo "usage: $0 BINARY DIRECTORY" >&2
     exit 2
 fi
 binary=$1 directory=$2
-# Releases before 0.1.4 have none of these.
-"$binary" --version >/dev/null
-"$binary" guard write --help &>/dev/null || exit 0
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
