@@ -1,6 +1,5 @@
 //! Benchmarks of whole clusters: three `fencepost serve` processes with durable storage, on loopback.
 //!
-//!     cargo bench --bench cluster -- memory      # memory of each node, with many leases and under load
 //!     cargo bench --bench cluster -- register    # latency of the guard register
 //!     cargo bench --bench cluster -- tickets     # a resume, compared with an acquire
 //!
@@ -13,11 +12,10 @@
     reason = "a benchmark reads clocks to measure, and a panic is its failure"
 )]
 
-mod memory;
 mod register;
 mod tickets;
 
-const USAGE: &str = "usage: cargo bench --bench cluster -- [memory] [register] [tickets]";
+const USAGE: &str = "usage: cargo bench --bench cluster -- [register] [tickets]";
 
 #[tokio::main]
 async fn main() {
@@ -28,16 +26,13 @@ async fn main() {
         .collect();
     if let Some(unknown) = selected
         .iter()
-        .find(|name| !["memory", "register", "tickets"].contains(&name.as_str()))
+        .find(|name| !["register", "tickets"].contains(&name.as_str()))
     {
         eprintln!("unknown benchmark {unknown}; {USAGE}");
         std::process::exit(2);
     }
     let is_selected =
         |name: &str| selected.is_empty() || selected.iter().any(|selected| selected == name);
-    if is_selected("memory") {
-        memory::measure().await;
-    }
     if is_selected("register") {
         register::measure().await;
     }
