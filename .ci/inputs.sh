@@ -4,7 +4,7 @@
 # .ci/passed has a hash of the inputs with which each of these steps last passed. So the decision needs no base commit, and a
 # change cannot slip through between two runs: the step runs every time until `.ci/run --record` has stored its new hash.
 
-readonly conditional_steps=(go java python typescript page payment alerts chart logrotate release_refusals publish openapi generated benches client_apis rust_api)
+readonly conditional_steps=(go java python typescript conformance guards probe page payment alerts chart logrotate release_refusals publish openapi generated benches client_apis rust_api)
 readonly passed=.ci/passed
 readonly passed_here=target/ci-passed
 
@@ -13,11 +13,15 @@ inputs() {
     local library=(".ci/clients/$1" .ci/databases "clients/$1" "benches/clients/$1" proto/fencepost docs/reference/sql.md)
     local python_tools=(.ci/clients/python clients/python/{constraints.txt,pyproject.toml})
     local deploy_test=(.ci/steps/deployment.sh tests/deploy/common.sh src/server/config)
+    local guard_test=(.ci/steps/tests.sh Cargo.lock src/{core,guards,conformance,cli/commands/guard} tests/support examples/recipes docs/reference/sql.md)
     case "$1" in
     go) files "${library[@]}" 'benches/*.go' ;;
     java) files "${library[@]}" benches/zones/java ;;
     python) files "${library[@]}" benches/zones deploy/{set-home,releasing/home} tests/deploy tests/json-api ;;
     typescript) files "${library[@]}" ;;
+    conformance) files .ci/{clients,steps/clients.sh} clients ':!*.md' proto src/server/api tests/support tests/system/cluster/{languages,stacks} ;;
+    guards) files "${guard_test[@]}" tests/guards docs/guards ;;
+    probe) files "${guard_test[@]}" src/probe tests/probe tests/system/probe ;;
     page) files .ci/ui src/cli/commands/ui/page tests/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
     payment) files .ci/steps/guards.sh "${python_tools[@]}" clients/python/src examples/recipes tests/recipes ;;
     alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/alerts-test.yaml ;;

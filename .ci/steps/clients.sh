@@ -12,12 +12,13 @@ step_java() { .ci/clients/java check; }
 step_python() { .ci/clients/python check; }
 step_typescript() { .ci/clients/typescript check; }
 
-# Needs what the step `clients` has built. Variants of `failed_nodes` and `one_name_for_all_nodes` run only for Rust.
+# The step `system` has Rust's cases. Variants of `failed_nodes` and `one_name_for_all_nodes` run only there.
 step_conformance() {
     local language later=(
-        languages::wrong:: ::unused_members ::member_with_a_wrong_certificate
+        "$rust_conformance_tests" "${slow_conformance_tests[@]}"
         ::python_async::{all_nodes_down,scheduled_jobs,tls_and_access}
     )
+    each_client build
     for language in "${languages[@]}"; do
         later+=("::$language::"{many_leases_on_five_nodes,one_name_with_tls,unreliable_lookups})
     done

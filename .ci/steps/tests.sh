@@ -1,9 +1,12 @@
 # shellcheck shell=bash
 # The Rust tests.
 
+# The suites of tests/system, except for those that have their own step.
+mapfile -t system_suites < <(sed -n 's/^name = "\(system-.*\)"/\1/p' tests/system/Cargo.toml | grep -vxE 'system-(guards|probe)')
+
 step_build() {
     cargo test --locked --no-run
-    tests/system/run --no-run --test 'system-*' --test simulation
+    tests/system/run --no-run --test simulation "${system_suites[@]/#/--test=}"
 }
 
 # The README's test command, after the unit tests that need root or a tool.
@@ -12,8 +15,18 @@ step_tests() {
     counted cargo test --locked --no-fail-fast
 }
 
+# Includes the conformance suite for the Rust client, so that each change of the server meets all of its cases.
 step_system() {
-    suite_tests 'system-*' "${client_tests[@]/#/--skip=}"
+    counted tests/system/run --no-fail-fast "${system_suites[@]/#/--test=}" -- "${client_tests[@]/#/--skip=}"
+    suite_tests system-cluster "$rust_conformance_tests" "${slow_conformance_tests[@]/#/--skip=}"
+}
+
+step_guards() {
+    suite_tests system-guards
+}
+
+step_probe() {
+    suite_tests system-probe
 }
 
 # The ignored tests of tests/system that no other step claims.
