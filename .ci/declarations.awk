@@ -15,6 +15,12 @@ depth == trait && /^ *}$/ { trait = -1 }
 /^ *pub (unsafe )?trait / && !/[{]}$/ { trait = depth }
 /^ *mod tests [{]$/ { body = depth; next }
 
-/^ *(pub(\([^)]*\))? )?((const|async|unsafe) )*fn / { signature = depth; is_public = /^ *pub / || trait >= 0 }
+/^ *(pub(\([^)]*\))? )?((const|async|unsafe) )*fn / {
+    signature = depth
+    is_public = /^ *pub / || trait >= 0
+    # An attribute such as `cfg` must not seem to belong to the next item.
+    if (!is_public && has_attribute) print "fn"
+}
 signature < 0 || is_public { print }
+{ has_attribute = /]$/ }
 signature >= 0 && /[{};]$/ { if (/[{]$/) body = signature; signature = -1 }

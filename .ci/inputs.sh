@@ -4,7 +4,7 @@
 # .ci/passed has a hash of the inputs with which each of these steps last passed. So the decision needs no base commit, and a
 # change cannot slip through between two runs: the step runs every time until `.ci/run --record` has stored its new hash.
 
-readonly conditional_steps=(go java python typescript conformance guards probe page payment alerts chart logrotate release_refusals publish openapi generated benches client_apis rust_api)
+readonly conditional_steps=(go java python typescript conformance guards probe page payment alerts chart logrotate publish openapi generated benches client_apis rust_api)
 readonly passed=.ci/passed
 readonly passed_here=target/ci-passed
 
@@ -13,28 +13,30 @@ inputs() {
     local library=(".ci/clients/$1" .ci/databases "clients/$1" "benches/clients/$1" proto/fencepost docs/reference/sql.md)
     local python_tools=(.ci/clients/python clients/python/{constraints.txt,pyproject.toml})
     local deploy_test=(.ci/steps/deployment.sh tests/deploy/common.sh src/server/config)
-    local guard_test=(.ci/steps/tests.sh Cargo.lock src/{core,guards,conformance,cli/commands/guard} tests/support examples/recipes docs/reference/sql.md)
+    local guard_test=(.ci/steps/tests.sh Cargo.{lock,toml} src/{core,guards,conformance,cli/commands/guard} tests/{support,system/{Cargo.toml,run}})
+    guard_test+=(examples/recipes docs/reference/sql.md)
+    # The versions of the toolchains, and the installed packages.
+    files .github/actions/prepare .ci/steps/tools.sh || return
     case "$1" in
     go) files "${library[@]}" 'benches/*.go' ;;
     java) files "${library[@]}" benches/zones/java ;;
     python) files "${library[@]}" benches/zones deploy/{set-home,releasing/home} tests/deploy tests/json-api ;;
     typescript) files "${library[@]}" ;;
     conformance) files .ci/{clients,steps/clients.sh} clients ':!*.md' proto src/server/api tests/support tests/system/cluster/{languages,stacks} ;;
-    guards) files "${guard_test[@]}" tests/guards docs/guards ;;
+    guards) files "${guard_test[@]}" tests/{guards,compatibility/releases} docs/guards ;;
     probe) files "${guard_test[@]}" src/probe tests/probe tests/system/probe ;;
     page) files .ci/ui src/cli/commands/ui/page tests/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
     payment) files .ci/steps/guards.sh "${python_tools[@]}" clients/python/src examples/recipes tests/recipes ;;
     alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/alerts-test.yaml ;;
-    chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh,render} docs/kubernetes.md ;;
+    chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh,render} docs/kubernetes.md src/cli/commands/{ready,serve,cert}'*' ;;
     logrotate) files "${deploy_test[@]}" deploy/{logrotate,three-nodes.toml} tests/deploy/logrotate 'src/server/*audit*' ;;
-    release_refusals) files .ci/steps/release.sh deploy tests/deploy/{common.sh,release} '*Cargo.toml' ;;
     publish) files .ci/publish "${python_tools[@]}" deploy/{publish,releasing} tests/rehearsal ;;
-    openapi) files .ci/steps/json-api.sh Cargo.lock proto src/server/api tests/json-api tests/deploy/common.sh ;;
+    openapi) files .ci/steps/json-api.sh Cargo.lock proto src/server/api src/core/{limits,resource}.rs tests/json-api tests/deploy/common.sh ;;
     generated) files proto/fencepost src/{proto,server}/generated tests/{generator,side} ;;
     benches) files .ci/steps/lints.sh clippy.toml benches src/{client,core,proto} clients/go tests/{generator,side} '*/rust_driver.rs' ;;
     client_apis) files .ci/clients clients proto/fencepost/v1 ':!*.md' ':!*_test.go' ':!clients/*/tests*' ;;
     rust_api)
-        files .ci/{rust-api,declarations.awk,clients/releases.sh} Cargo.toml 'src/*/Cargo.toml'
+        files .ci/{rust-api,declarations.awk,clients/releases.sh} Cargo.toml 'src/*/Cargo.toml' || return
         existing_files 'src/*.rs' ':!src/cli' | xargs -0 awk -f .ci/declarations.awk
         ;;
     *) return 1 ;;
@@ -45,12 +47,15 @@ inputs() {
 existing_files() {
     local file
     git ls-files -z --cached --others --exclude-standard -- "$@" | LC_ALL=C sort -zu | while IFS= read -rd '' file; do
-        [[ ! -f "$file" ]] || printf '%s\0' "$file"
+        [[ ! -e "$file" ]] || printf '%s\0' "$file"
     done
 }
 
+# files PATH...: prints their contents as hashes, the executable ones, and the targets of links.
 files() {
-    existing_files "$@" | xargs -0r sha256sum
+    # shellcheck disable=SC2016 # The inner shell expands it.
+    existing_files "$@" | xargs -0r sh -c 'find "$@" -type l -printf "%p -> %l\n" -o -perm -u+x -print &&
+        find "$@" -xtype f -exec sha256sum {} +' -
 }
 
 is_conditional() {

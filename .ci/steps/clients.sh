@@ -1,6 +1,10 @@
 # shellcheck shell=bash
 # The client libraries and the web page.
 
+readonly rust_conformance_tests=languages::rust::
+# Only `conformance_full` runs these.
+readonly slow_conformance_tests=(languages::wrong:: ::unused_members ::member_with_a_wrong_certificate)
+
 # The programs that the Rust tests start.
 step_clients() {
     each_client build
