@@ -17,7 +17,7 @@ step_tests() {
 
 # Includes the conformance suite for the Rust client, so that each change of the server meets all of its cases.
 step_system() {
-    counted tests/system/run --no-fail-fast "${system_suites[@]/#/--test=}" -- "${client_tests[@]/#/--skip=}"
+    system_tests "${client_tests[@]/#/--skip=}"
     suite_tests system-cluster "$rust_conformance_tests" "${slow_conformance_tests[@]/#/--skip=}"
 }
 
@@ -29,9 +29,9 @@ step_probe() {
     suite_tests system-probe
 }
 
-# The ignored tests of tests/system that no other step claims.
+# The ignored tests of these suites that no other step claims.
 step_timed() {
-    suite_tests 'system-*' --ignored --test-threads 1 "${client_tests[@]/#/--skip=}" "${long_tests[@]/#/--skip=}" --skip "$soak_tests"
+    system_tests --ignored --test-threads 1 "${client_tests[@]/#/--skip=}" "${long_tests[@]/#/--skip=}" --skip "$soak_tests"
 }
 
 step_simulation() {
@@ -52,6 +52,10 @@ step_bare() {
 
 long_test() {
     FENCEPOST_CHAOS_SEED="${FENCEPOST_CHAOS_SEED:-$EPOCHSECONDS}" suite_tests "$@" --include-ignored --nocapture
+}
+
+system_tests() {
+    counted tests/system/run --no-fail-fast "${system_suites[@]/#/--test=}" -- "$@"
 }
 
 suite_tests() {
