@@ -1,0 +1,27 @@
+# shellcheck shell=bash
+# What the scripts that measure three nodes on this machine share. The script sets `root`, and gets `fencepost` and a scratch directory.
+
+[[ -n ${FENCEPOST_TEST_BINARY:-} ]] || (cd "${root:?}" && cargo build --release --locked --bin fencepost)
+fencepost=$(realpath -e "${FENCEPOST_TEST_BINARY:-${CARGO_TARGET_DIR:-$root/target}/release/fencepost}")
+unset "${!FENCEPOST@}"
+export FENCEPOST_ENDPOINTS=127.0.0.1:27101,127.0.0.1:27102,127.0.0.1:27103
+scratch=$(mktemp -d /var/tmp/fencepost-bench.XXXXXX)
+trap 'stop_jobs; rm -rf "$scratch"' EXIT
+cd "$scratch" || exit
+
+stop_jobs() {
+    { jobs -p | xargs -r kill -9 || true; wait; } 2>/dev/null
+}
+
+# start_cluster COMMAND...: starts three empty nodes with this `fencepost serve`, and sets `nodes` to their process ids.
+start_cluster() {
+    local n
+    rm -rf data-*
+    nodes=()
+    for n in 1 2 3; do
+        "$@" --node-id $n --data-dir data-$n --issuer bench \
+            --listen 127.0.0.1:2710$n --peer-listen 127.0.0.1:2720$n --http-listen 127.0.0.1:2730$n \
+            --peers 1=127.0.0.1:27201,2=127.0.0.1:27202,3=127.0.0.1:27203 &>"node-$n.log" &
+        nodes+=($!)
+    done
+}
