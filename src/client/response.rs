@@ -14,6 +14,7 @@ use super::clock::BootInstant;
 use super::credentials::tls::tls_failure;
 use super::error::{Cause, ErrorKind, NextStep, is_outcome_unknown, next_step};
 use super::known_cluster::{self, ClusterConflict, HeaderError};
+use super::router::Router;
 use super::shared::{ClusterView, Shared};
 
 /// The error of h2 for an answer of HTTP/1.
@@ -113,11 +114,8 @@ impl Shared {
     ) -> AttemptError {
         let mut view = self.view();
         view.router.mark_unreachable(address, now);
-        let suspects = view.router.suspects_after_timeout(address);
+        self.record_silence(&mut view.router, address, now);
         drop(view);
-        for suspect in &suspects {
-            self.connections.replace_if_idle(suspect, now);
-        }
         let cause = match self.connections.missing_address(address) {
             Some(detail) => Cause::Unreachable {
                 address: address.clone(),
@@ -133,6 +131,12 @@ impl Shared {
             cause,
             outcome_unknown: true,
             next: NextStep::TryNextNode,
+        }
+    }
+
+    fn record_silence(&self, router: &mut Router, address: &Address, now: BootInstant) {
+        for suspect in router.suspects_after_silence(address) {
+            self.connections.replace_if_idle(&suspect, now);
         }
     }
 
@@ -214,6 +218,11 @@ impl Shared {
         }
         if status.code() == Code::Unimplemented {
             return unsupported(status, &address);
+        }
+        // An unanswered ping may close the connection before the attempt times out. Until the endpoints are verified, all
+        // connections are new, and replacing one would discard the `Status` call that is in progress on it.
+        if self.verified.load(Ordering::Acquire) {
+            self.record_silence(&mut view.router, &address, now);
         }
         let detail = format!("{:?}: {}", status.code(), status.message());
         let next = match status.code() {

@@ -49,7 +49,7 @@ pub(crate) struct Router {
     unreachable: Vec<UnreachableNode>,
     /// Addresses from hints that belong to another cluster. Hints that name them are ignored.
     distrusted: Vec<Address>,
-    /// The first two nodes that have timed out since the last response.
+    /// The first two nodes that have been silent since the last response.
     silent: Vec<Address>,
 }
 
@@ -269,9 +269,10 @@ impl Router {
         }
     }
 
-    /// `address` has timed out. Returns the other nodes if it is the second one since the last response: a NAT may have
-    /// forgotten all connections, and a timeout at each of five nodes can outlast a lease.
-    pub(crate) fn suspects_after_timeout(&mut self, address: &Address) -> Vec<Address> {
+    /// An attempt at `address` has timed out, or has ended without a response of the node. Returns the other nodes if it is the
+    /// second such node since the last response: a NAT may have forgotten all connections, and a timeout at each of five nodes
+    /// can outlast a lease.
+    pub(crate) fn suspects_after_silence(&mut self, address: &Address) -> Vec<Address> {
         if self.silent.len() == 2 || self.silent.contains(address) {
             return Vec::new();
         }

@@ -1,8 +1,10 @@
 //! Finding and following the leader, despite hints that name unreachable nodes.
 
+use fencepost::{Client, Options};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::Member;
 use fencepost_testing::fake::{Action, FakeNode, client, unused_address};
+use fencepost_testing::{proxy::Proxy, waiting::wait_until};
 
 use crate::{LONG_TIMEOUT, acquire_grant};
 
@@ -115,4 +117,40 @@ async fn unreachable_endpoints_do_not_delay_a_call() {
     let client = client(&[&first, &node.address, &last], LONG_TIMEOUT);
     acquire_grant(&client).await;
     assert_eq!(client.resends(), 0, "the status response named the leader");
+}
+
+#[tokio::test]
+async fn forgotten_connections_are_replaced_once_pings_have_closed_two() {
+    const NODES: u64 = 5;
+    let resends_after_forgetting = async |single_calls| {
+        let mut nodes = Vec::new();
+        for _ in 0..NODES {
+            let node = FakeNode::start(|_, _| Action::Answer).await;
+            node.configure(|node| node.leader.clear());
+            nodes.push((Proxy::start(&node.address), node));
+        }
+        // No attempt times out, and no read of the members tries a connection first.
+        let options = Options::default()
+            .attempt_timeout(LONG_TIMEOUT)
+            .timeout(LONG_TIMEOUT)
+            .follow_members(false)
+            .single_calls(single_calls);
+        let endpoints = nodes.iter().map(|(proxy, _)| proxy.address().to_string());
+        let client = Client::connect(endpoints, options).unwrap();
+        acquire_grant(&client).await;
+        let is_connected = || nodes.iter().all(|(_, node)| node.count("status") > 0);
+        wait_until("the client has a connection to each node", is_connected).await;
+        for (proxy, _) in &nodes {
+            proxy.forget_connections();
+        }
+        acquire_grant(&client).await;
+        client.resends()
+    };
+    let (with_calls, with_streams) = tokio::join!(
+        resends_after_forgetting(true),
+        resends_after_forgetting(false)
+    );
+    // Two, unless the machine stalls. Without the replacement, the call fails once at each node.
+    assert!(with_calls < NODES, "{with_calls}");
+    assert!(with_streams < NODES, "{with_streams}");
 }

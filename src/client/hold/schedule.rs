@@ -37,6 +37,9 @@ const SLOW_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// without a response, up to a sixth of the lease duration, and is at least 50 ms.
 const RESEND_DELAY: Duration = Duration::from_secs(1);
 const RESEND_DELAY_MIN: Duration = Duration::from_millis(50);
+/// The client avoids a silent node this long before the next renewal, so that this renewal goes to another node. The two
+/// events have separate timers, and that of the renewal is started earlier and is more exact.
+const AVOIDANCE_LEAD: Duration = Duration::from_millis(10);
 
 /// Identifies a lease of this client. Later leases have higher ids.
 pub(super) type LeaseId = u64;
@@ -275,7 +278,7 @@ impl Schedule {
                 let delay = entry.resend_delay(*lease);
                 entry.unanswered += 1;
                 entry.renew_at = now.plus(delay);
-                batch.patience = batch.patience.min(delay);
+                batch.patience = batch.patience.min(delay.saturating_sub(AVOIDANCE_LEAD));
                 batch.ids.push(*id);
                 batch.renewals.push(entry.lease.grant.renewal());
                 batch.leases.push(Arc::clone(&entry.lease));
@@ -499,6 +502,20 @@ mod tests {
             assert_eq!(lease.state(at(25_000)).safe_until, Some(at(safe_until)));
         }
         assert_eq!(schedule.next(), Some(at(32_000)));
+    }
+
+    #[test]
+    fn a_silent_node_is_avoided_before_the_next_renewal_is_sent() {
+        for ttl in [300, 4_000, 6_000, 30_000].map(Duration::from_millis) {
+            let mut schedule = Schedule::default();
+            let lease = Lease::new(granted("a", 1, ttl, None), at(0));
+            schedule.insert(at(0), Arc::new(lease));
+            let batch = take_batch(&mut schedule, 0);
+            // A timer of tokio is rounded up to the next millisecond, and may fire one later.
+            let avoided_at = at(2).plus(batch.patience);
+            assert!(Some(avoided_at) < schedule.next(), "{ttl:?}");
+            assert!(batch.patience >= RESEND_DELAY_MIN / 2, "{ttl:?}");
+        }
     }
 
     #[test]
