@@ -20,7 +20,7 @@ inputs() {
     case "$1" in
     go) files "${library[@]}" 'benches/*.go' ;;
     java) files "${library[@]}" benches/zones/java ;;
-    python) files "${library[@]}" benches/zones deploy/{set-home,releasing/home} tests/deploy tests/json-api ;;
+    python) files "${library[@]}" benches/zones deploy/{set-home,releasing/home} 'tests/deploy/*.py' tests/json-api ;;
     typescript) files "${library[@]}" ;;
     conformance) files .ci/{clients,steps/clients.sh} clients ':!*.md' proto src/server/api tests/support tests/system/cluster/{languages,stacks} ;;
     guards) files "${guard_test[@]}" tests/{guards,compatibility/releases} docs/guards ;;
