@@ -59,6 +59,8 @@ impl Nemesis {
                 self.replace(&hosts[..count]).await;
             }
             MemberChange::UnmountedDisks => {
+                // A blank node may hear of the cluster only from another blank one. Its error then advises mounting the volumes.
+                log::expect_error("If a cluster exists, mount the volumes");
                 let count = if self.rng.percent(50) {
                     hosts.len() - 1
                 } else {
