@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fencepost_core::{limits::WAIT_MS_MAX, token::Token};
+use fencepost_core::{grant::Ttl, limits::WAIT_MS_MAX, token::Token};
 use fencepost_issuer::{AcquireOutcome, Command, Outcome, Replica, RequestStatus};
 use fencepost_proto::{
     failure::{Failure, Reason},
@@ -240,11 +240,8 @@ impl Backend {
             } => (
                 at,
                 Wire::Granted(v1::Granted {
-                    token: Some(token.into()),
-                    lease_ms: lease.as_ms(),
-                    after_wait,
-                    replayed: is_replayed(token, queued_at),
                     granted_at_unix_ms: self.granted_at_ms(token),
+                    ..waiter_grant(token, lease, after_wait, queued_at)
                 }),
             ),
             WaitOutcome::Ended { at, token, how } => (
@@ -278,22 +275,36 @@ impl Backend {
     }
 }
 
-/// Returns whether the grant is older than the entry that queued this call, so that its lease may have begun long ago. A node
-/// that lags can find such a grant for a request id that the leader has forgotten and queued again.
-fn is_replayed(token: Token, queued_at: u64) -> bool {
-    token.index() < queued_at
+/// Returns the message for a waiter's grant, without the time of the grant.
+///
+/// A grant that is older than the entry that queued this call counts as replayed, because its lease may have begun long ago.
+/// A node that lags can find such a grant for a request id that the leader has forgotten and queued again.
+fn waiter_grant(token: Token, lease: Ttl, after_wait: bool, queued_at: u64) -> v1::Granted {
+    v1::Granted {
+        token: Some(token.into()),
+        lease_ms: lease.as_ms(),
+        after_wait,
+        replayed: token.index() < queued_at,
+        granted_at_unix_ms: 0,
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use fencepost_core::token::{Token, TokenValue};
+    use fencepost_core::{
+        grant::Ttl,
+        token::{Token, TokenValue},
+    };
 
-    use super::is_replayed;
+    use super::waiter_grant;
 
     #[test]
     fn only_a_grant_from_before_the_call_is_replayed() {
-        let granted_at = |index| Token::new(TokenValue::new(1_000).unwrap(), 2, index);
-        let replayed = [9, 10, 11].map(|index| is_replayed(granted_at(index), 10));
+        let lease = Ttl::from_ms(2_000).unwrap();
+        let replayed = [9, 10, 11].map(|index| {
+            let token = Token::new(TokenValue::new(1_000).unwrap(), 2, index);
+            waiter_grant(token, lease, true, 10).replayed
+        });
         assert_eq!(replayed, [true, false, false]);
     }
 }
