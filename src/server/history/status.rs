@@ -17,7 +17,7 @@ const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Why all watches of a node end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WatchEndReason {
-    /// The node has heard from no leader, or as the leader from no majority, for two election timeouts.
+    /// The node has heard from no leader, or as the leader from no majority, for twice `election_max`.
     NoContact,
     /// The node is stopping.
     Stopping,
@@ -26,7 +26,7 @@ pub enum WatchEndReason {
 /// The status of a node's history. It changes with every batch of applied entries.
 ///
 /// A node without a leader receives no events, and would leave its watches waiting forever. It ends
-/// them within two election timeouts, so that they continue at another node.
+/// them within twice `election_max`, so that they continue at another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct HistoryStatus {
     /// The last index applied here.

@@ -104,7 +104,7 @@ impl Liveness {
         self.local.now().into_std()
     }
 
-    /// After how long a silence a peer counts as lost. At least an election timeout, for slow heartbeats.
+    /// After how long a silence a peer counts as lost. At least `election_max`, for slow heartbeats.
     pub(super) fn contact_timeout(&self) -> Duration {
         CONTACT_TIMEOUT.max(self.local.timing().election_max)
     }
@@ -118,7 +118,7 @@ impl Liveness {
         self.contact(self.now()) == ClusterContact::InTouch
     }
 
-    /// Like [`Self::contact`], but within two election timeouts.
+    /// Like [`Self::contact`], but within twice `election_max`.
     pub(in crate::raft) fn recent_contact(&self, now: Instant) -> ClusterContact {
         self.contact_within(self.local.timing().recent_contact_timeout(), now)
     }

@@ -348,7 +348,7 @@ impl RaftNode {
         self.groups.liveness.contact(now)
     }
 
-    /// Like [`RaftNode::contact`], but within two election timeouts. For callers that can use another node at
+    /// Like [`RaftNode::contact`], but within twice `election_max`. For callers that can use another node at
     /// little cost and should not wait for an isolated one, and for those that decide nothing by it.
     #[must_use]
     pub fn recent_contact(&self, now: Instant) -> ClusterContact {
