@@ -45,6 +45,17 @@ def test_protected_users(name):
     manage("shell", "--command", f"import user_pages; user_pages.try_{name}()")
 
 
+@pytest.mark.parametrize("name", ["rehash", "rehash_with_own_save"])
+def test_partitioned_users(name):
+    sql("""
+        CREATE TABLE users (LIKE auth_user INCLUDING IDENTITY, PRIMARY KEY (id)) PARTITION BY RANGE (id);
+        DROP TABLE auth_user CASCADE;
+        ALTER TABLE users RENAME TO auth_user;
+        CREATE SCHEMA parts;
+        CREATE TABLE parts."All users" PARTITION OF auth_user DEFAULT""")
+    manage("shell", "--command", f"import user_pages; user_pages.try_{name}()")
+
+
 def test_unprotected_users_log_in_as_in_django():
     manage("shell", "--command", "import user_pages; user_pages.try_login_without_a_fence()")
 

@@ -91,7 +91,7 @@ def _saving_rehash(user: Any) -> Iterator[None]:
         except DatabaseError as error:
             # With the model that has the column, Django compares and writes in one statement.
             model = user._meta.get_field("password").model
-            if not _is_refused(error, model):
+            if not _is_refused(error, model, connection):
                 raise
             _replace_hash(model, user, checked, connection.alias)
 
@@ -102,11 +102,21 @@ def _saving_rehash(user: Any) -> Iterator[None]:
         vars(user).pop("save", None)
 
 
-def _is_refused(error: DatabaseError, model: Any) -> bool:
+def _is_refused(error: DatabaseError, model: Any, connection: Any) -> bool:
     """A receiver of `post_save` may write to another table, and its refusal must stay an error."""
     diag = getattr(error.__cause__, "diag", None)  # psycopg and psycopg2 both have it.
-    table = model._meta.db_table.split('"."')[-1].strip('"')  # It may name a schema.
-    return diag is not None and (diag.sqlstate, diag.table_name) == (_UNFENCED_WRITE, table)
+    if diag is None or diag.sqlstate != _UNFENCED_WRITE:
+        return False
+    # If the table is partitioned, the error names the partition.
+    with connection.cursor() as cursor:
+        cursor.execute(
+            "SELECT 1 FROM pg_catalog.pg_class c"
+            " JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
+            " WHERE n.nspname = %s AND c.relname = %s"
+            " AND to_regclass(%s) IN (c.oid, pg_partition_root(c.oid))",
+            [diag.schema_name, diag.table_name, connection.ops.quote_name(model._meta.db_table)],
+        )
+        return cursor.fetchone() is not None
 
 
 def _replace_hash(model: Any, user: Any, checked: str, alias: str) -> None:
