@@ -178,3 +178,13 @@ def test_outage_gives_no_advice_on_addresses(memory):
     with memory.client(timeout=0.2) as client, pytest.raises(CallFailedError) as raised:
         client.inspect("r")
     assert "FENCEPOST_" not in str(raised.value)
+
+
+def test_timeout_gives_no_advice_on_addresses(memory, monkeypatch):
+    async def stall(*_):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr("fencepost._memory._MemoryConnection.send", stall)
+    with memory.client(timeout=0.2) as client, pytest.raises(CallFailedError) as raised:
+        client.inspect("r")
+    assert str(raised.value) == "no response"

@@ -34,7 +34,6 @@ LOW_TOKENS = itertools.count(max(_MICROSECONDS - 1_700_000_000_000_000, 1))
 # For how many grants of a resource the cluster remembers how they ended.
 _ENDED_MAX = 1024
 
-# Its errors have an `info`, like those of a node, so that the client adds no advice on addresses.
 _UNAVAILABLE = "UNAVAILABLE: the cluster in memory was made unavailable"
 
 
@@ -134,7 +133,7 @@ class MemoryTransport(Transport):
 
     def require_available(self) -> None:
         if not self._is_available:
-            raise AttemptError(_UNAVAILABLE, info={}, was_sent=False)
+            raise AttemptError(_UNAVAILABLE, was_sent=False)
 
     def _issue(self) -> int:
         self.last_token = next(self._tokens)
@@ -233,7 +232,7 @@ class _MemoryConnection(Connection):
                 if claim.token:
                     return pb.AcquireResponse(granted=_granted(claim, after_wait=True))
                 if self._cluster.outages != outages:
-                    raise AttemptError(_UNAVAILABLE, info={})
+                    raise AttemptError(_UNAVAILABLE)
                 if (rest := wait_end - _clock.monotonic()) <= 0:
                     resource.queue.remove(claim)
                     return pb.AcquireResponse(left=pb.Left(how=pb.LEFT_HOW_WAITED_OUT))

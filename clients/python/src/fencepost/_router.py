@@ -41,6 +41,7 @@ class Router:
     ) -> None:
         self._connect = connect
         self._events = events
+        self._is_in_memory = settings.is_in_memory
         self.all: list[Node] = []
         # The endpoints that lead to no member, in lower case.
         self.outdated: set[str] = set()
@@ -153,7 +154,7 @@ class Router:
 
     def explain(self, error: AttemptError) -> str:
         """Returns the message of an error, and its possible causes if no node has sent it."""
-        if not error.unavailable or error.is_from_node:
+        if not error.unavailable or error.is_from_node or self._is_in_memory:
             return str(error)
         parts = [str(error)]
         parts += (f"DNS lookup of {name}: {problem}" for name, problem in self._dns_errors.items())

@@ -35,6 +35,7 @@ class Settings:
     cluster_id: str | None
     credentials: CredentialFiles | None
     follow_members: bool = True
+    is_in_memory: bool = False
 
 
 def _variable(field: str) -> str | None:

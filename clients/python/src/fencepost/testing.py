@@ -58,7 +58,9 @@ class MemoryCluster:
     ) -> Client:
         """Returns a new client of this cluster. It ignores the FENCEPOST_* variables."""
         # The address is only a name for the one node.
-        settings = _settings.Settings(["0.0.0.0:0"], _settings.timeout(timeout), None, None)
+        settings = _settings.Settings(
+            ["0.0.0.0:0"], _settings.timeout(timeout), None, None, is_in_memory=True
+        )
         client = Client.__new__(Client)
         holder = None if holder is None else _settings.holder(holder)
         client._open(settings, holder, self._transport, listener)
