@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fencepost_core::{grant::Ttl, limits::WAIT_MS_MAX, token::Token};
+use fencepost_core::{limits::WAIT_MS_MAX, token::Token};
 use fencepost_issuer::{AcquireOutcome, Command, Outcome, Replica, RequestStatus};
 use fencepost_proto::{
     failure::{Failure, Reason},
@@ -241,7 +241,7 @@ impl Backend {
                 at,
                 Wire::Granted(v1::Granted {
                     granted_at_unix_ms: self.granted_at_ms(token),
-                    ..waiter_grant(token, lease, after_wait, queued_at)
+                    ..waiter_grant(token, lease.as_ms(), after_wait, queued_at)
                 }),
             ),
             WaitOutcome::Ended { at, token, how } => (
@@ -279,10 +279,10 @@ impl Backend {
 ///
 /// A grant that is older than the entry that queued this call counts as replayed, because its lease may have begun long ago.
 /// A node that lags can find such a grant for a request id that the leader has forgotten and queued again.
-fn waiter_grant(token: Token, lease: Ttl, after_wait: bool, queued_at: u64) -> v1::Granted {
+fn waiter_grant(token: Token, lease_ms: u64, after_wait: bool, queued_at: u64) -> v1::Granted {
     v1::Granted {
         token: Some(token.into()),
-        lease_ms: lease.as_ms(),
+        lease_ms,
         after_wait,
         replayed: token.index() < queued_at,
         granted_at_unix_ms: 0,
@@ -291,19 +291,15 @@ fn waiter_grant(token: Token, lease: Ttl, after_wait: bool, queued_at: u64) -> v
 
 #[cfg(test)]
 mod tests {
-    use fencepost_core::{
-        grant::Ttl,
-        token::{Token, TokenValue},
-    };
+    use fencepost_core::token::{Token, TokenValue};
 
     use super::waiter_grant;
 
     #[test]
     fn only_a_grant_from_before_the_call_is_replayed() {
-        let lease = Ttl::from_ms(2_000).unwrap();
         let replayed = [9, 10, 11].map(|index| {
             let token = Token::new(TokenValue::new(1_000).unwrap(), 2, index);
-            waiter_grant(token, lease, true, 10).replayed
+            waiter_grant(token, 2_000, true, 10).replayed
         });
         assert_eq!(replayed, [true, false, false]);
     }
