@@ -274,8 +274,8 @@ pub const SETTINGS: &[Setting] = &[
         Some("350ms"),
         TIMING,
         "How long a follower stays with its leader after a heartbeat, and also the longest random \
-         time that it then waits before an election. So the election timeout is normally at most \
-         twice this value. More than --election-min, at most 60s.",
+         time that it then waits before an election. So the election timeout is at most twice this \
+         value. More than --election-min, at most 60s.",
     ),
     value(
         "snapshot-entries",
