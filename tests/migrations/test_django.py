@@ -52,7 +52,8 @@ def test_partitioned_users(name):
         DROP TABLE auth_user CASCADE;
         ALTER TABLE users RENAME TO auth_user;
         CREATE SCHEMA parts;
-        CREATE TABLE parts."All users" PARTITION OF auth_user DEFAULT""")
+        CREATE TABLE parts.middle PARTITION OF auth_user DEFAULT PARTITION BY RANGE (id);
+        CREATE TABLE parts."All users" PARTITION OF parts.middle DEFAULT""")
     manage("shell", "--command", f"import user_pages; user_pages.try_{name}()")
 
 

@@ -113,7 +113,7 @@ def _is_refused(error: DatabaseError, model: Any, connection: Any) -> bool:
             "SELECT 1 FROM pg_catalog.pg_class c"
             " JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace"
             " WHERE n.nspname = %s AND c.relname = %s"
-            " AND to_regclass(%s) IN (c.oid, pg_partition_root(c.oid))",
+            " AND to_regclass(%s) IN (SELECT c.oid UNION SELECT pg_partition_ancestors(c.oid))",
             [diag.schema_name, diag.table_name, connection.ops.quote_name(model._meta.db_table)],
         )
         return cursor.fetchone() is not None
