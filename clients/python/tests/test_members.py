@@ -179,6 +179,8 @@ def test_address_of_another_cluster_is_only_dropped(cluster: FakeCluster, client
     await_nodes(client, first)
     with client.hold("r"):
         pass
+    # These calls have started checks. While one runs, the client starts no other at its address.
+    await_nodes(client, first)
     # A failed check is repeated.
     third.cluster_id, cluster.leader = first.cluster_id, third.address
     client.inspect("r")
