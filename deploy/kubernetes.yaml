@@ -122,7 +122,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: fencepost
-          image: "example.org/fencepost:0.1.6"
+          image: "example.org/fencepost:0.1.7"
           command: [fencepost, serve]
           env:
             - name: POD_NAME
