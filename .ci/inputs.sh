@@ -5,6 +5,8 @@
 # change cannot slip through between two runs: the step runs every time until `.ci/run --record` has stored its new hash.
 
 readonly conditional_steps=(go java python typescript conformance guards probe page payment alerts chart logrotate publish openapi generated benches client_apis rust_api)
+# Those of them that start a node.
+readonly server_steps=(conformance chart logrotate openapi)
 readonly passed=.ci/passed
 readonly passed_here=target/ci-passed
 
@@ -12,26 +14,32 @@ readonly passed_here=target/ci-passed
 inputs() {
     local library=(".ci/clients/$1" .ci/databases "clients/$1" "benches/clients/$1" proto/fencepost docs/reference/sql.md)
     local python_tools=(.ci/clients/python clients/python/{constraints.txt,pyproject.toml})
-    local deploy_test=(.ci/steps/deployment.sh tests/deploy/common.sh src/server/config)
+    local deploy_test=(.ci/steps/deployment.sh tests/deploy/common.sh)
     local guard_test=(.ci/steps/tests.sh Cargo.{lock,toml} src/{core,guards,conformance,cli/commands/guard} tests/{support,system/{Cargo.toml,run}})
     guard_test+=(examples/recipes docs/reference/sql.md)
+    # These tests run `fencepost guard`, but no node.
+    guard_test+=(src/cli/{main.rs,commands/mod.rs,os,output,session,text})
     # The versions of the toolchains, and the installed packages.
     files .github/actions/prepare .ci/steps/tools.sh || return
+    # Any crate can change what a node does, so these steps depend on all that the program is built from.
+    if [[ " ${server_steps[*]} " == *" $1 "* ]]; then
+        files src Cargo.lock '*Cargo.toml' .cargo .ci/steps/builds.sh tests/system/run || return
+    fi
     case "$1" in
     go) files "${library[@]}" 'benches/*.go' ;;
     java) files "${library[@]}" benches/zones/java ;;
     python) files "${library[@]}" benches/zones deploy/{set-home,releasing/home} 'tests/deploy/*.py' tests/json-api ;;
     typescript) files "${library[@]}" ;;
-    conformance) files .ci/{clients,steps/clients.sh} clients ':!*.md' proto src/server/api tests/support tests/system/cluster/{languages,stacks} ;;
+    conformance) files .ci/{clients,steps/{clients,tests}.sh} clients ':!*.md' proto tests/{cluster/fixture.rs,support,system/cluster} ;;
     guards) files "${guard_test[@]}" tests/{guards,compatibility/releases} docs/guards ;;
     probe) files "${guard_test[@]}" src/probe tests/probe tests/system/probe ;;
     page) files .ci/ui src/cli/commands/ui/page tests/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
     payment) files .ci/steps/guards.sh "${python_tools[@]}" clients/python/src examples/recipes tests/recipes ;;
     alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/alerts-test.yaml ;;
-    chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh,render} docs/kubernetes.md src/cli/commands/{ready,serve,cert}'*' ;;
-    logrotate) files "${deploy_test[@]}" deploy/{logrotate,three-nodes.toml} tests/deploy/logrotate 'src/server/*audit*' ;;
+    chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh,render} docs/kubernetes.md ;;
+    logrotate) files "${deploy_test[@]}" deploy/{logrotate,three-nodes.toml} tests/deploy/logrotate ;;
     publish) files .ci/publish "${python_tools[@]}" deploy/{publish,releasing} tests/rehearsal ;;
-    openapi) files .ci/steps/json-api.sh Cargo.lock proto src/server/api src/core/{limits,resource}.rs tests/json-api tests/deploy/common.sh ;;
+    openapi) files .ci/steps/json-api.sh proto tests/json-api tests/deploy/common.sh ;;
     generated) files proto/fencepost src/{proto,server}/generated tests/{generator,side} ;;
     benches) files .ci/steps/lints.sh clippy.toml benches src/{client,core,proto} clients/go tests/{generator,side} '*/rust_driver.rs' ;;
     client_apis) files .ci/clients clients proto/fencepost/v1 ':!*.md' ':!*_test.go' ':!clients/*/tests*' ;;

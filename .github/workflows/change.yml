@@ -6,6 +6,11 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+    inputs:
+      all:
+        description: Also run the steps whose inputs are unchanged.
+        type: boolean
+        required: true
 
 permissions: {}
 
@@ -25,4 +30,4 @@ jobs:
           fetch-depth: 0 # some steps compare with the commits of releases
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run ${{ inputs.all && '--all' || '' }}

@@ -12,6 +12,8 @@ permissions: {}
 jobs:
   check:
     uses: ./.github/workflows/change.yml
+    with:
+      all: true # a release relies on no recorded pass
     permissions:
       contents: read
 
