@@ -26,6 +26,7 @@ mod blocking;
 pub mod clock;
 pub mod config;
 pub mod history;
+mod lateness;
 mod leader_tasks;
 mod limit;
 pub mod node;

@@ -1,19 +1,10 @@
 //! The server's side of the handshake, and the end of trust in a caller.
 
-use std::{
-    future::poll_fn,
-    io,
-    ops::RangeInclusive,
-    pin::pin,
-    sync::{Arc, LazyLock},
-    task::ready,
-    time::Duration,
-};
+use std::{io, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    sync::Semaphore,
 };
 use tokio_rustls::{
     TlsAcceptor,
@@ -23,7 +14,6 @@ use tokio_rustls::{
     },
     server::TlsStream,
 };
-use tokio_util::sync::PollSemaphore;
 
 use crate::{
     causes,
@@ -62,11 +52,6 @@ impl Caller {
         Some(own.not_before..=own.not_after)
     }
 }
-
-/// Each handshake takes two steps of some hundred microseconds. Many clients may reconnect at the same time, and the
-/// runtime runs its tasks in turn. So only a few handshakes are ready to run at a time, and other tasks wait for these at
-/// most.
-static STEPS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(2)));
 
 /// The first byte of a TLS connection.
 const HANDSHAKE_RECORD: u8 = 22;
@@ -129,13 +114,8 @@ impl PortTls {
         let config = self
             .node
             .with_port(self.port, |port| Arc::clone(&port.server));
-        let mut handshake = pin!(TlsAcceptor::from(config).accept(stream).into_fallible());
-        let mut steps = PollSemaphore::new(Arc::clone(&STEPS));
-        let accepted = poll_fn(|context| {
-            let _step = ready!(steps.poll_acquire(context));
-            handshake.as_mut().poll(context)
-        });
-        match accepted.await {
+        let handshake = TlsAcceptor::from(config).accept(stream);
+        match handshake.into_fallible().await {
             Ok(stream) => {
                 let chain = stream.get_ref().1.peer_certificates();
                 let chain = chain.unwrap_or_default().to_vec();

@@ -31,7 +31,7 @@ use tonic::{Extensions, Request, metadata::MetadataMap};
 use crate::{
     audit::{self, AuditLog, CallRecord},
     clock,
-    port::{ConnectionBudget, ConnectionInfo, InputEnd, TlsClient},
+    port::{ConnectionBudget, ConnectionInfo, ConnectionLoad, InputEnd, TlsClient},
     telemetry::{Counter, Gauge, Metrics},
 };
 
@@ -49,6 +49,7 @@ pub struct CallOrigin {
     token: Option<Authorization>,
     input_end: Option<InputEnd>,
     memory: Option<ConnectionBudget>,
+    load: Option<Arc<ConnectionLoad>>,
 }
 
 impl CallOrigin {
@@ -65,9 +66,14 @@ impl CallOrigin {
             tls: connection.and_then(ConnectionInfo::tls).cloned(),
             certificate_validity: connection.and_then(ConnectionInfo::certificate_validity),
             memory: extensions.get().cloned(),
+            load: connection.map(ConnectionInfo::load).cloned(),
             token: Authorization::of(metadata.as_ref()),
             input_end: extensions.get().cloned(),
         }
+    }
+
+    pub(crate) fn load(&self) -> Option<&ConnectionLoad> {
+        self.load.as_deref()
     }
 
     /// Whether a caller with HTTP/1 has closed at least its sending side.

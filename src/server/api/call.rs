@@ -21,7 +21,7 @@ use fencepost_proto::failure::{Failure, Reason};
 use tonic::Status;
 
 use super::{
-    admission::ControlledRequest,
+    admission::{CallerKey, ControlledRequest},
     base::{Priority, caller_left, deadline},
     methods::Method,
     routing::{CallContext, LeaderRouter},
@@ -109,7 +109,12 @@ impl CallPath {
         request: &mut dyn ControlledRequest,
     ) -> Result<Option<Arc<Caller>>, Status> {
         let caller = self.router.admission.authorize(origin, method, request);
-        caller.map_err(|refusal| self.router.node.failure_status(refusal))
+        let caller = caller.map_err(|refusal| self.router.node.failure_status(refusal))?;
+        if let Some(load) = origin.load() {
+            let name = caller.as_ref().map_or("", |caller| &caller.name);
+            load.record_caller(CallerKey::new(name, origin.client).into());
+        }
+        Ok(caller)
     }
 
     /// Steps 3 to 6.

@@ -260,6 +260,8 @@ impl Node {
         self.tasks.spawn(async move {
             match telemetry::serve_on(http_tls, ports.http, connection_limit, probe).await {}
         });
+        let lateness = self.raft.lateness().clone().measure();
+        self.tasks.spawn(async move { match lateness.await {} });
         self.spawn_lease_tasks(&metrics);
         let (history, raft) = (Arc::clone(&self.history), self.raft.clone());
         self.tasks.spawn(history::run(history, raft));

@@ -18,7 +18,8 @@ use tokio::{
 use tokio_util::{either::Either, sync::CancellationToken};
 
 use super::{
-    Socket,
+    ConnectionLoad, Socket,
+    backpressure::ReadTurns,
     open_connections::{ConnectionSlot, ConnectionUsage},
     pace::Pace,
 };
@@ -74,6 +75,8 @@ pub struct Connection {
     /// A read was skipped for that reason, and there may be data.
     has_skipped_read: bool,
     pace: Pace,
+    /// `None` at a port without backpressure.
+    turns: Option<ReadTurns>,
     slot: ConnectionSlot,
 }
 
@@ -82,6 +85,7 @@ impl Connection {
         stream: Either<Socket, ServerStream>,
         slot: ConnectionSlot,
         timeouts: ConnectionTimeouts,
+        turns: Option<ReadTurns>,
     ) -> Self {
         let (ConnectionTimeouts::Handshake { timeout, .. }
         | ConnectionTimeouts::OneRequest { timeout }) = timeouts;
@@ -95,6 +99,7 @@ impl Connection {
             is_write_blocked: false,
             has_skipped_read: false,
             pace: Pace::default(),
+            turns,
             slot,
         }
     }
@@ -210,13 +215,10 @@ impl Connection {
             .is_pending();
         if is_paused || self.is_write_blocked {
             self.has_skipped_read |= self.is_write_blocked;
-            return match self.check_idle(context) {
-                Ok(()) => Poll::Pending,
-                Err(error) => Poll::Ready(Err(error)),
-            };
+            return self.wait(context);
         }
         let before = buffer.filled().len();
-        match Pin::new(&mut self.stream).poll_read(context, buffer) {
+        match self.poll_read_in_turn(context, buffer) {
             Poll::Ready(Ok(())) => {
                 if !std::mem::replace(&mut self.has_received, true) {
                     self.warn_about_tls(&buffer.filled()[before..]);
@@ -226,13 +228,44 @@ impl Connection {
             }
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
             Poll::Pending => {
-                self.pace.caught_up();
-                match self.check_idle(context) {
-                    Ok(()) => Poll::Pending,
-                    Err(error) => Poll::Ready(Err(error)),
+                if !self.turns.as_ref().is_some_and(ReadTurns::is_waiting) {
+                    self.pace.caught_up();
                 }
+                self.wait(context)
             }
         }
+    }
+
+    fn poll_read_in_turn(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let Connection { stream, turns, .. } = self;
+        let Some(turns) = turns else {
+            return Pin::new(stream).poll_read(context, buffer);
+        };
+        let limit = ready!(turns.poll_read_limit(context, |it| poll_readable(stream, it)));
+        let before = buffer.filled().len();
+        let result = match limit {
+            None => Pin::new(stream).poll_read(context, buffer),
+            Some(limit) => {
+                let part = buffer.initialize_unfilled_to(limit.min(buffer.remaining()));
+                let mut part = ReadBuf::new(part);
+                let result = Pin::new(stream).poll_read(context, &mut part);
+                let count = part.filled().len();
+                buffer.advance(count);
+                result
+            }
+        };
+        turns.record_read(buffer.filled().len() - before);
+        result
+    }
+
+    /// Pending, unless the connection has timed out or was closed.
+    fn wait<T>(&mut self, context: &mut Context<'_>) -> Poll<io::Result<T>> {
+        self.check_idle(context)?;
+        Poll::Pending
     }
 
     fn after_write<T>(
@@ -257,11 +290,20 @@ impl Connection {
         }
         match written {
             Poll::Ready(written) => Poll::Ready(written),
-            Poll::Pending => match self.check_idle(context) {
-                Ok(()) => Poll::Pending,
-                Err(error) => Poll::Ready(Err(error)),
-            },
+            Poll::Pending => self.wait(context),
         }
+    }
+}
+
+/// Ready if a read may return something.
+fn poll_readable(stream: &Either<Socket, ServerStream>, context: &mut Context<'_>) -> Poll<()> {
+    match stream {
+        Either::Left(socket) => socket.poll_readable(context),
+        Either::Right(tls) => match tls.get_ref() {
+            (socket, session) if session.wants_read() => socket.poll_read_ready(context).map(drop),
+            // It has decrypted more than was read, or has received the end.
+            _ => Poll::Ready(()),
+        },
     }
 }
 
@@ -396,6 +438,10 @@ impl ConnectionInfo {
     /// Counts an operation on a stream that was refused for lack of resources. The port counts refused calls itself.
     pub(crate) fn record_refusal(&self) {
         self.usage.record_refusal();
+    }
+
+    pub(crate) fn load(&self) -> &Arc<ConnectionLoad> {
+        self.usage.load()
     }
 
     pub(crate) fn waiting_calls(&self) -> &Limit {

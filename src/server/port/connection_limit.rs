@@ -139,6 +139,7 @@ impl ConnectionLimit {
             from,
             slot,
             timeouts,
+            turns: None,
         })
     }
 

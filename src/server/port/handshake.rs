@@ -1,15 +1,17 @@
 //! The TLS handshake of a new connection.
 
-use std::{future::poll_fn, net::SocketAddr, time::Duration};
+use std::{future::poll_fn, net::SocketAddr, pin::pin, sync::Arc, task::ready, time::Duration};
 
-use fencepost_tls::{Caller, Port, PortTls};
+use fencepost_tls::{Caller, HandshakeError, Port, PortTls, ServerStream};
+use tokio::net::TcpStream;
 use tokio_util::either::Either;
 
 use super::{
-    Connection, ConnectionLimit, ConnectionTimeouts, Socket, open_connections::ConnectionSlot,
+    Backpressure, Connection, ConnectionLimit, ConnectionTimeouts, Socket, backpressure::ReadTurns,
+    open_connections::ConnectionSlot,
 };
 
-/// The time for a handshake. It takes milliseconds of computing, and a few round trips.
+/// The time for a handshake. It takes milliseconds of computing, and a few round trips. At a late node, it also waits for its turns.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection that was just accepted, and has its slot.
@@ -18,17 +20,25 @@ pub(super) struct NewConnection {
     pub(super) from: SocketAddr,
     pub(super) slot: ConnectionSlot,
     pub(super) timeouts: ConnectionTimeouts,
+    pub(super) turns: Option<ReadTurns>,
 }
 
 impl NewConnection {
+    pub(super) fn with_backpressure(mut self, port: Option<&Backpressure>) -> Self {
+        let load = self.slot.usage().load();
+        self.turns = port.map(|port| ReadTurns::new(port.clone(), Arc::clone(load)));
+        self
+    }
+
     pub(super) fn without_tls(self) -> Connection {
-        Connection::new(Either::Left(self.stream), self.slot, self.timeouts)
+        let stream = Either::Left(self.stream);
+        Connection::new(stream, self.slot, self.timeouts, self.turns)
     }
 
     /// Makes the handshake if the port has TLS. Then the timeouts of the connection begin. Returns `None` if the
     /// handshake failed, or if the connection closed for a new one.
     pub(super) async fn secure(
-        self,
+        mut self,
         tls: Option<&PortTls>,
         connection_limit: &ConnectionLimit,
     ) -> Option<(Connection, Option<Caller>)> {
@@ -37,7 +47,7 @@ impl NewConnection {
         };
         let closed = poll_fn(|context| self.slot.usage().poll_closed(context));
         let accepted = tokio::select! {
-            accepted = tls.accept(self.stream.into_system()) => accepted,
+            accepted = accept_in_turns(tls, self.stream.into_system(), self.turns.as_mut()) => accepted,
             () = closed => return None,
             () = tokio::time::sleep(HANDSHAKE_TIMEOUT) => return None,
         };
@@ -48,7 +58,8 @@ impl NewConnection {
                     // Only a node has such a certificate.
                     self.slot.usage().protect();
                 }
-                let connection = Connection::new(Either::Right(stream), self.slot, self.timeouts);
+                let connection =
+                    Connection::new(Either::Right(stream), self.slot, self.timeouts, self.turns);
                 Some((connection, Some(caller)))
             }
             Err(error) => {
@@ -57,4 +68,22 @@ impl NewConnection {
             }
         }
     }
+}
+
+/// A handshake has two steps of some hundred microseconds, and thousands of clients may connect at the same time.
+async fn accept_in_turns(
+    tls: &PortTls,
+    stream: TcpStream,
+    mut turns: Option<&mut ReadTurns>,
+) -> Result<Option<(ServerStream, Caller)>, HandshakeError> {
+    // A client that sends nothing takes no turn. The handshake reports an error.
+    let _ = stream.readable().await;
+    let mut handshake = pin!(tls.accept(stream));
+    poll_fn(|context| {
+        if let Some(turns) = &mut turns {
+            ready!(turns.poll_handshake_step(context));
+        }
+        handshake.as_mut().poll(context)
+    })
+    .await
 }

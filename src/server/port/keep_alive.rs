@@ -123,6 +123,7 @@ mod tests {
             None,
             listener,
             limit.clone(),
+            None,
             router,
             never,
         ));

@@ -15,8 +15,11 @@
 //! read. Every stream counts the bytes that it holds against a [`Budget`], and ends if it makes no
 //! progress. A connection with very many refused calls is read slowly ([`pace`]).
 //!
+//! Clients can also send more than the node has CPU time for. The client port then reads them in turns ([`backpressure`]).
+//!
 //! The client port also has a [`json`] service. Its callers may use HTTP/1 ([`keep_alive`]), where a request counts as a stream.
 
+mod backpressure;
 mod body;
 mod budget;
 mod connection;
@@ -35,6 +38,7 @@ mod socket;
 mod stream;
 mod streaming_methods;
 
+pub(crate) use backpressure::{Backpressure, ConnectionLoad};
 pub use budget::{Budget, BudgetLimits, ConnectionBudget};
 pub use connection::{Connection, ConnectionInfo, ConnectionTimeouts, TlsClient};
 pub use connection_limit::{ConnectionCounts, ConnectionLimit};

@@ -27,7 +27,7 @@ use std::{
 
 use futures_util::task::AtomicWaker;
 
-use super::pace::Refusals;
+use super::{ConnectionLoad, pace::Refusals};
 use crate::clock;
 
 /// The maximum number of connections that one search compares, in about 50 us. If there are more, the next
@@ -63,6 +63,7 @@ pub(super) struct ConnectionUsage {
     /// JSON requests that are complete, and have no response yet.
     json_calls: AtomicUsize,
     refusals: Refusals,
+    load: Arc<ConnectionLoad>,
     is_member: AtomicBool,
     has_handshake: AtomicBool,
     closed: AtomicBool,
@@ -81,6 +82,7 @@ impl ConnectionUsage {
             calls: AtomicUsize::new(0),
             json_calls: AtomicUsize::new(0),
             refusals: Refusals::default(),
+            load: Arc::default(),
             is_member: AtomicBool::new(false),
             has_handshake: AtomicBool::new(false),
             closed: AtomicBool::new(false),
@@ -146,6 +148,10 @@ impl ConnectionUsage {
 
     pub(super) fn refusals(&self) -> &Refusals {
         &self.refusals
+    }
+
+    pub(super) fn load(&self) -> &Arc<ConnectionLoad> {
+        &self.load
     }
 
     /// Excludes the connection from replacement.

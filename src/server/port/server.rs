@@ -10,7 +10,8 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{Code, body::Body, service::Routes};
 
 use super::{
-    Budget, ConnectionBudget, ConnectionInfo, ConnectionLimit, Http2Settings, Listener, Router,
+    Backpressure, Budget, ConnectionBudget, ConnectionInfo, ConnectionLimit, Http2Settings,
+    Listener, Router,
     body::{RequestBody, ResponseBody, out_of_memory},
     handshake::NewConnection,
     http2,
@@ -32,7 +33,16 @@ pub async fn serve(
 ) {
     let listener = Listener::System(listener);
     let router = Router::new(routes);
-    serve_on(settings, tls, listener, connection_limit, router, shutdown).await;
+    serve_on(
+        settings,
+        tls,
+        listener,
+        connection_limit,
+        None,
+        router,
+        shutdown,
+    )
+    .await;
 }
 
 pub(crate) async fn serve_on(
@@ -40,6 +50,7 @@ pub(crate) async fn serve_on(
     tls: Option<PortTls>,
     listener: Listener,
     connection_limit: ConnectionLimit,
+    backpressure: Option<Backpressure>,
     router: Router,
     shutdown: CancellationToken,
 ) {
@@ -57,6 +68,7 @@ pub(crate) async fn serve_on(
             () = shutdown.cancelled() => break,
             accepted = port.connection_limit.accept(&listener, settings.timeouts) => accepted,
         };
+        let connection = connection.with_backpressure(backpressure.as_ref());
         let closing = shutdown.child_token();
         connections.spawn(Arc::clone(&port).serve(connection, number, closing));
     }

@@ -79,6 +79,16 @@ impl Socket {
         }
     }
 
+    /// Ready if a read may return something.
+    pub(super) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<()> {
+        match self {
+            // The read reports an error.
+            Self::System(stream) => stream.poll_read_ready(context).map(drop),
+            #[cfg(feature = "simulation")]
+            Self::Simulated(_) => Poll::Ready(()),
+        }
+    }
+
     pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
         either!(self, stream => stream.local_addr())
     }

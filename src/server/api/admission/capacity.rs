@@ -15,6 +15,7 @@ use crate::{
     api::base::{Priority, RETRY_AFTER},
     clock,
     limit::{Limit, Permit},
+    port::ConnectionLoad,
 };
 
 /// The longest wait for a turn. A call waits only for half of its time, so that it can finish in the other half.
@@ -30,6 +31,8 @@ pub(in crate::api) struct TurnRequest<'a> {
     pub(in crate::api) caller: &'a str,
     /// `None` for a call that another node has forwarded.
     pub(in crate::api) client: Option<IpAddr>,
+    /// `None` like `client`.
+    pub(in crate::api) connection: Option<&'a ConnectionLoad>,
     pub(in crate::api) priority: Priority,
     pub(in crate::api) received_at: Instant,
     pub(in crate::api) deadline: Instant,
@@ -87,6 +90,7 @@ impl Capacity {
         }
         let limit = self.limit(call.priority);
         if limit.in_use() <= limit.max() - limit.max() / RESERVE_DIVISOR {
+            let _queued = call.connection.map(ConnectionLoad::queue_call);
             let time_left = call.deadline.saturating_duration_since(clock::now());
             let wait = tokio::time::timeout((time_left / 2).min(TURN_WAIT_MAX), turn.wait());
             if Box::pin(wait).await.is_ok() {
@@ -143,13 +147,17 @@ mod tests {
         drop(second);
     }
 
-    const EXECUTE: Step = Step::Execute { weight: 1 };
+    const EXECUTE: Step = Step::Execute {
+        weight: 1,
+        is_late: false,
+    };
 
     fn call(caller: &str, timeout: Duration) -> TurnRequest<'_> {
         let received_at = clock::now();
         TurnRequest {
             caller,
             client: None,
+            connection: None,
             priority: Priority::Normal,
             received_at,
             deadline: received_at + timeout,

@@ -28,7 +28,7 @@ use quotas::Quotas;
 pub(super) use capacity::TurnRequest;
 pub(super) use quotas::Reservation;
 pub(super) use rights::{ControlledRequest, OpenStream};
-pub(super) use turns::{Step, Turn};
+pub(super) use turns::{CallerKey, Step, Turn};
 
 /// The state of all four checks.
 pub(super) struct Admission {

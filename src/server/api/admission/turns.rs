@@ -8,6 +8,8 @@
 //!
 //! 1. It has fewer calls running than are left for the others. One caller gets half of a [`Lane`], and two a third each.
 //! 2. Its running calls do not fill the window of the lane, or no other caller has used this node lately.
+//! 3. If the node is [late](crate::lateness), the window applies to a single caller too. Forwarded calls then have a smaller one,
+//!    also if the leader is late, because it cannot read them slowly without delaying other callers.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -27,6 +29,9 @@ const WINDOW_MIN: usize = 128;
 /// The window grows with `--max-in-flight`, which clusters with slow commits need to raise anyway.
 const PROPOSALS_PER_WINDOW: usize = 32;
 
+/// The window for forwarded calls while this node or the leader is late. Each costs several times as much as a call on a stream.
+const LATE_FORWARD_WINDOW: usize = 32;
+
 /// Renewals share log entries, and must keep up even if commits are slow.
 const RENEWAL_WINDOWS: usize = 16;
 
@@ -42,23 +47,29 @@ const FORWARDED_MAX: [usize; 3] = [1_024, 1_024, 2_048];
 
 /// A caller of the access file, or without that file, the address of a client. Callers with the same hash share their turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct CallerKey(u64);
+pub(in crate::api) struct CallerKey(u64);
 
 impl CallerKey {
-    pub(super) fn new(name: &str, client: Option<IpAddr>) -> Self {
+    pub(in crate::api) fn new(name: &str, client: Option<IpAddr>) -> Self {
         let mut hasher = DefaultHasher::new();
         (name, client.filter(|_| name.is_empty())).hash(&mut hasher);
         CallerKey(hasher.finish())
     }
 }
 
-/// What a call needs its turn for.
+impl From<CallerKey> for u64 {
+    fn from(key: CallerKey) -> u64 {
+        key.0
+    }
+}
+
+/// What a call needs its turn for, and whether a node that takes this step is late.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::api) enum Step {
     /// To be executed by this leader. It counts as `weight` calls.
-    Execute { weight: usize },
+    Execute { weight: usize, is_late: bool },
     /// To be forwarded to the leader of `term`. It does not wait for calls to an earlier leader, which may hang.
-    Forward { term: u64 },
+    Forward { term: u64, is_late: bool },
 }
 
 /// The turns at one node. Clones share them.
@@ -79,6 +90,10 @@ struct Lane {
     size: usize,
     /// The most running calls of one caller, while the node is shared.
     window: usize,
+    /// The same while a node is late.
+    late_window: usize,
+    /// As of the newest call.
+    is_late: bool,
     running: usize,
     /// By caller and term. Only callers with running calls have an entry.
     callers: BTreeMap<(CallerKey, u64), Calls>,
@@ -117,20 +132,29 @@ pub(in crate::api) struct Turn<'a> {
 impl Turns {
     pub(super) fn new(calls_max: usize, proposals_max: usize) -> Self {
         let window = WINDOW_MIN.max(proposals_max / PROPOSALS_PER_WINDOW);
-        let lane = |size, window| Lane {
+        let lane = |size, late_window, windows| Lane {
             size,
-            window,
+            window: window * windows,
+            late_window: late_window * windows,
+            is_late: false,
             running: 0,
             callers: BTreeMap::new(),
         };
-        let lanes = |[normal, high, renewal]: [usize; 3]| {
-            let renewals = lane(renewal, window * RENEWAL_WINDOWS);
-            [lane(normal, window), lane(high, window), renewals]
+        let lanes = |[normal, high, renewal]: [usize; 3], late_window: usize| {
+            let renewals = lane(renewal, late_window, RENEWAL_WINDOWS);
+            [
+                lane(normal, late_window, 1),
+                lane(high, late_window, 1),
+                renewals,
+            ]
         };
         // Renewals and releases share one limit on calls.
         let executed = [proposals_max.min(calls_max), calls_max / 2, calls_max / 2];
         Turns(Arc::new(Mutex::new(State {
-            lanes: [executed, FORWARDED_MAX].map(lanes),
+            lanes: [
+                lanes(executed, window),
+                lanes(FORWARDED_MAX, LATE_FORWARD_WINDOW),
+            ],
             last_caller: None,
             shared_until: None,
         })))
@@ -144,9 +168,9 @@ impl Turns {
         priority: Priority,
         now: Instant,
     ) -> Turn<'_> {
-        let (step, term, weight) = match step {
-            Step::Execute { weight } => (0, 0, weight),
-            Step::Forward { term } => (1, term, 1),
+        let (step, term, weight, is_late) = match step {
+            Step::Execute { weight, is_late } => (0, 0, weight, is_late),
+            Step::Forward { term, is_late } => (1, term, 1, is_late),
         };
         let place = Place {
             step,
@@ -157,6 +181,7 @@ impl Turns {
         let mut state = self.lock();
         state.record_caller(caller, now);
         let (lane, is_shared) = state.lane(place);
+        lane.is_late = is_late;
         Turn {
             turns: self,
             place,
@@ -199,7 +224,11 @@ impl Lane {
     /// running one before it, whose end checks again.
     fn admits(&self, running: usize, is_shared: bool) -> bool {
         let free = self.size.saturating_sub(self.running);
-        running == 0 || (running < free && (running < self.window || !is_shared))
+        let fits_window = match self.is_late {
+            true => running < self.late_window,
+            false => running < self.window || !is_shared,
+        };
+        running == 0 || (running < free && fits_window)
     }
 
     /// Returns `None` if the call starts at once.
@@ -294,7 +323,10 @@ mod tests {
     use super::*;
     use crate::clock;
 
-    const EXECUTE: Step = Step::Execute { weight: 1 };
+    const EXECUTE: Step = Step::Execute {
+        weight: 1,
+        is_late: false,
+    };
 
     fn take<'a>(turns: &'a Turns, caller: &str, priority: Priority) -> Turn<'a> {
         let caller = CallerKey::new(caller, None);
@@ -320,9 +352,36 @@ mod tests {
     }
 
     #[test]
+    fn a_late_node_runs_few_calls_even_of_its_only_caller() {
+        let caller = CallerKey::new("a", None);
+        for (is_late, expected) in [
+            (false, [512, 512]),
+            (true, [WINDOW_MIN, LATE_FORWARD_WINDOW]),
+        ] {
+            let turns = Turns::new(1_024, 1_024);
+            let steps = [
+                Step::Execute { weight: 1, is_late },
+                Step::Forward { term: 1, is_late },
+            ];
+            let counts = steps.map(|step| {
+                let take = |_| turns.take(caller, step, Priority::Normal, clock::now());
+                running(&mut (0..600).map(take).collect::<Vec<_>>())
+            });
+            assert_eq!(counts, expected);
+        }
+    }
+
+    #[test]
     fn each_priority_and_step_has_a_lane() {
         let (turns, caller) = (Turns::new(2, 2), CallerKey::new("a", None));
-        let calls = [EXECUTE, Step::Forward { term: 1 }].map(|step| {
+        let calls = [
+            EXECUTE,
+            Step::Forward {
+                term: 1,
+                is_late: false,
+            },
+        ]
+        .map(|step| {
             [Priority::Normal, Priority::High, Priority::Renewal]
                 .map(|priority| turns.take(caller, step, priority, clock::now()))
         });
@@ -356,7 +415,10 @@ mod tests {
     #[test]
     fn a_heavy_call_counts_as_several() {
         let (turns, caller) = (Turns::new(40, 16), CallerKey::new("a", None));
-        let heavy = Step::Execute { weight: 4 };
+        let heavy = Step::Execute {
+            weight: 4,
+            is_late: false,
+        };
         let take = |_| turns.take(caller, heavy, Priority::Renewal, clock::now());
         let mut calls: Vec<_> = (0..5).map(take).collect();
         assert_eq!(running(&mut calls), 3);

@@ -58,9 +58,10 @@ impl LeaderRouter {
     async fn turn_to_forward(&self, call: &TurnRequest<'_>) -> Result<Turn<'_>, CallError> {
         let mut leadership = self.node.leadership().clone();
         let term = leadership.borrow_and_update().term;
+        let is_late = self.node.raft().is_forwarding_late(call.received_at);
         tokio::select! {
             biased;
-            turn = self.admission.capacity().turn(call, Step::Forward { term }) => Ok(turn?),
+            turn = self.admission.capacity().turn(call, Step::Forward { term, is_late }) => Ok(turn?),
             _ = leadership.changed() => Err(CallError::NotLeader(None)),
         }
     }
@@ -89,6 +90,7 @@ impl LeaderRouter {
             let call = TurnRequest {
                 caller,
                 client: None,
+                connection: None,
                 priority,
                 received_at,
                 deadline,

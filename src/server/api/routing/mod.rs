@@ -77,6 +77,7 @@ impl LeaderRouter {
         let call = TurnRequest {
             caller: context.caller,
             client: context.origin.client,
+            connection: context.origin.load(),
             priority,
             received_at: context.received_at,
             deadline: context.deadline,
@@ -116,11 +117,9 @@ impl LeaderRouter {
         call: &TurnRequest<'_>,
         weight: usize,
     ) -> Result<M::Response, CallError> {
-        let mut turn = self
-            .admission
-            .capacity()
-            .turn(call, Step::Execute { weight })
-            .await?;
+        let is_late = self.node.raft().lateness().is_late(call.received_at);
+        let step = Step::Execute { weight, is_late };
+        let mut turn = self.admission.capacity().turn(call, step).await?;
         let execution = Execution {
             caller: call.caller,
             deadline: call.deadline,

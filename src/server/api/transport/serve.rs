@@ -20,7 +20,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::RoutesBuilder;
 use tonic_health::{pb::health_server, server::HealthService};
 
-use crate::port::{self, BudgetLimits, ConnectionTimeouts, Http2Settings, Listener, Router};
+use crate::port::{
+    self, Backpressure, BudgetLimits, ConnectionTimeouts, Http2Settings, Listener, Router,
+};
 
 use super::{
     Api, JsonPolicy, json,
@@ -113,12 +115,22 @@ pub(crate) async fn serve_on(
     shutdown: CancellationToken,
 ) {
     let connection_limit = api.connection_limit.clone();
+    let backpressure = Some(Backpressure::new(api.node.raft().lateness().clone()));
     let mut router = router(api.clone(), health);
     if let Some(access) = api.admission.access_control().cloned() {
         router = router.with_token_check(Box::new(move |headers| access.check_token(headers)));
     }
     let router = router.with_json(json::service(api, policy));
-    port::serve_on(HTTP2, tls, listener, connection_limit, router, shutdown).await;
+    port::serve_on(
+        HTTP2,
+        tls,
+        listener,
+        connection_limit,
+        backpressure,
+        router,
+        shutdown,
+    )
+    .await;
 }
 
 fn router(api: Api, health: HealthService) -> Router {

@@ -4,16 +4,46 @@ use std::{error::Error, io};
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use tonic::{Code, ConnectError, Status};
+use tonic::{Code, ConnectError, Response, Status, metadata::MetadataValue};
 
 use super::{Network, connections::Traffic, refusal::REFUSAL_KEY};
 use crate::{
+    lateness::Lateness,
     peer_v1 as wire,
     peer_v1::forward_reply::Outcome,
     raft::{ForwardError, ForwardStatus, ForwardedCall, LeaderHint, liveness::CurrentLeader},
 };
 
+/// A late leader adds this header to its replies, and the follower then forwards fewer calls at a time.
+const LATE_KEY: &str = "fencepost-late";
+
 impl Network {
+    pub(in crate::raft) fn lateness(&self) -> &Lateness {
+        &self.lateness
+    }
+
+    pub(in crate::raft) fn is_forwarding_late(&self, now: std::time::Instant) -> bool {
+        self.lateness.is_late(now) || self.leader_lateness.is_late(now)
+    }
+
+    /// The leader's reply to a forwarded call.
+    pub(in crate::raft) fn forward_reply(&self, outcome: Outcome) -> Response<wire::ForwardReply> {
+        let outcome = Some(outcome);
+        let mut reply = Response::new(wire::ForwardReply { outcome });
+        if self.lateness.is_late(self.local.now().into()) {
+            let value = MetadataValue::from_static("1");
+            reply.metadata_mut().insert(LATE_KEY, value);
+        }
+        reply
+    }
+
+    fn read_forward_reply(&self, reply: Response<wire::ForwardReply>) -> wire::ForwardReply {
+        if reply.metadata().contains_key(LATE_KEY) {
+            self.leader_lateness.record_late(self.local.now().into());
+        }
+        reply.into_inner()
+    }
+
     pub(in crate::raft) async fn forward(
         &self,
         leader: &CurrentLeader,
@@ -44,7 +74,7 @@ impl Network {
             deadline_ms: u64::try_from(time_left.as_millis()).unwrap_or(u64::MAX),
         };
         let reply = match tokio::time::timeout_at(deadline, client.forward(request)).await {
-            Ok(Ok(reply)) => reply.into_inner(),
+            Ok(Ok(reply)) => self.read_forward_reply(reply),
             Ok(Err(status)) => {
                 self.connections.check_receiver(&address, &status);
                 return Err(forward_error(&status));

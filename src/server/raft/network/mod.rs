@@ -44,6 +44,7 @@ use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
+    lateness::Lateness,
     peer_v1 as wire,
     raft::{
         base::ShutdownReason,
@@ -80,6 +81,9 @@ pub(super) struct Network {
     shutdown_reason: ShutdownReason,
     connections: Arc<PeerConnections>,
     unanswered_probes: Arc<UnansweredProbes>,
+    lateness: Lateness,
+    /// From its replies to forwarded calls.
+    leader_lateness: Lateness,
     /// The last entry for whose commit a caller at a follower waits.
     awaited_index: watch::Sender<u64>,
     closed: CancellationToken,
@@ -105,6 +109,8 @@ impl Network {
             liveness,
             shutdown_reason,
             unanswered_probes: Arc::default(),
+            lateness: Lateness::new(),
+            leader_lateness: Lateness::new(),
             awaited_index: watch::Sender::default(),
             closed: CancellationToken::new(),
             outgoing_snapshots,

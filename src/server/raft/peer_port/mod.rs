@@ -73,6 +73,7 @@ impl PeerPort {
             self.tls.as_ref().map(|tls| tls.port(Port::Peer)),
             listener,
             peers,
+            None,
             Router::new(routes),
             stop.clone(),
         );

@@ -359,9 +359,7 @@ impl Peer for PeerService {
                 })
             }
         };
-        Ok(Response::new(wire::ForwardReply {
-            outcome: Some(outcome),
-        }))
+        Ok(self.validator.network().forward_reply(outcome))
     }
 
     async fn vouch(

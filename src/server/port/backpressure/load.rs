@@ -1,0 +1,69 @@
+//! What the API tells the port about the calls of a connection.
+
+use std::{
+    sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    task::{Context, Poll},
+};
+
+use futures_util::task::AtomicWaker;
+
+/// With this many calls that wait for their turn, more could only be refused, which takes CPU time too. The libraries
+/// have fewer calls in progress, so their renewals are still read.
+pub(super) const BACKLOG_MAX: usize = 256;
+
+/// The caller of the connections that have not made a call yet.
+const UNKNOWN_CALLER: u64 = 0;
+
+/// The caller of a connection, and its calls that wait for their turn.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionLoad {
+    caller: AtomicU64,
+    /// A proxy sends the calls of several callers. The backlog of one must not stop the others.
+    is_mixed: AtomicBool,
+    backlog: AtomicUsize,
+    reader: AtomicWaker,
+}
+
+impl ConnectionLoad {
+    /// `caller` is the same number for all connections of a caller.
+    pub(crate) fn record_caller(&self, caller: u64) {
+        let previous = self.caller();
+        if previous != caller {
+            self.caller.store(caller, Ordering::Relaxed);
+            if previous != UNKNOWN_CALLER {
+                self.is_mixed.store(true, Ordering::Relaxed);
+            }
+        }
+    }
+
+    pub(super) fn caller(&self) -> u64 {
+        self.caller.load(Ordering::Relaxed)
+    }
+
+    /// Adds a call to the backlog. It must leave in a bounded time, and without further input.
+    pub(crate) fn queue_call(&self) -> QueuedCall<'_> {
+        self.backlog.fetch_add(1, Ordering::SeqCst);
+        QueuedCall(self)
+    }
+
+    pub(super) fn poll_short_backlog(&self, context: &Context<'_>) -> Poll<()> {
+        self.reader.register(context.waker());
+        let is_short = self.backlog.load(Ordering::SeqCst) < BACKLOG_MAX;
+        match is_short || self.is_mixed.load(Ordering::Relaxed) {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        }
+    }
+}
+
+/// Counts in the backlog of its connection until it is dropped.
+#[derive(Debug)]
+pub(crate) struct QueuedCall<'a>(&'a ConnectionLoad);
+
+impl Drop for QueuedCall<'_> {
+    fn drop(&mut self) {
+        if self.0.backlog.fetch_sub(1, Ordering::SeqCst) == BACKLOG_MAX {
+            self.0.reader.wake();
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! Reads less from clients while the node is late.
+//!
+//! The runtime runs its tasks in the order in which they become ready. If a node read all that its clients send, heartbeats
+//! and renewals would wait behind thousands of calls and handshakes. So the surplus stays in the sockets, where it costs nothing.
+//!
+//! - All connections read freely from one *allowance* of bytes. When it is used up, a connection with data waits for a turn.
+//! - One task hands out turns, after it has let the tasks run that are ready. So Raft and the calls in progress go first.
+//!   It also renews the allowance, unless the node is [late](crate::lateness).
+//! - Callers get turns in rotation, however many connections they have. All TLS handshakes count as one caller ([`queue`]).
+//! - While the node is late, a connection gets no turn as long as many of its calls wait for their turn in the API ([`load`]).
+//!
+//! The peer port has no backpressure. A late leader asks its followers to forward fewer calls instead.
+
+mod load;
+mod queue;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    pin::Pin,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicIsize, Ordering},
+    },
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use tokio::sync::oneshot;
+
+use crate::{clock, lateness::Lateness};
+use queue::{Group, TurnQueue};
+
+pub(crate) use load::ConnectionLoad;
+
+/// Some hundred calls. This much work can arrive before the node notices that it is late.
+const ALLOWANCE_BYTES: isize = 32 << 10;
+
+/// What a connection may read in its turn: some dozen calls. A step of a handshake counts as much.
+const TURN_BYTES: usize = 4 << 10;
+
+/// The turns that are handed out together if the node is on time, if it is late but has nothing else to do, and otherwise.
+const TURNS_ON_TIME: usize = 16;
+const TURNS_WHEN_IDLE: usize = 4;
+const TURNS_WHEN_BUSY: usize = 1;
+
+/// A yield that returns this soon has found little else to run.
+const IDLE_YIELD_MAX: Duration = Duration::from_micros(200);
+
+/// A node that never becomes idle still reads after this many yields. In each, tokio runs up to 61 tasks.
+const YIELDS_MAX: usize = 8;
+
+/// The backpressure of one port. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct Backpressure(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    lateness: Lateness,
+    /// Negative if the last reads have exceeded it.
+    allowance: AtomicIsize,
+    /// `Some` while the task runs that hands out turns.
+    queue: Mutex<Option<TurnQueue>>,
+}
+
+impl Backpressure {
+    pub(crate) fn new(lateness: Lateness) -> Self {
+        Backpressure(Arc::new(Shared {
+            lateness,
+            allowance: AtomicIsize::new(ALLOWANCE_BYTES),
+            queue: Mutex::default(),
+        }))
+    }
+
+    fn has_allowance(&self) -> bool {
+        self.0.allowance.load(Ordering::Relaxed) > 0
+    }
+
+    fn is_late(&self) -> bool {
+        self.0.lateness.is_late(clock::now())
+    }
+
+    fn request_turn(&self, group: Group) -> oneshot::Receiver<()> {
+        let mut queue = self.lock();
+        let is_first = queue.is_none();
+        let turn = queue.get_or_insert_default().push(group);
+        drop(queue);
+        if is_first {
+            tokio::spawn(self.clone().hand_out_turns());
+        }
+        turn
+    }
+
+    /// Runs until no connection waits.
+    async fn hand_out_turns(self) {
+        loop {
+            let is_idle = let_others_run().await;
+            let turns = if !self.is_late() {
+                self.0.allowance.store(ALLOWANCE_BYTES, Ordering::Relaxed);
+                TURNS_ON_TIME
+            } else if is_idle {
+                TURNS_WHEN_IDLE
+            } else {
+                TURNS_WHEN_BUSY
+            };
+            let mut queue = self.lock();
+            if !queue.as_mut().is_some_and(|queue| queue.start(turns)) {
+                *queue = None;
+                return;
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<TurnQueue>> {
+        // No code here panics halfway through a change.
+        self.0.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns whether the runtime has run out of work.
+async fn let_others_run() -> bool {
+    for _ in 0..YIELDS_MAX {
+        let before = clock::now();
+        tokio::task::yield_now().await;
+        if clock::now().saturating_duration_since(before) <= IDLE_YIELD_MAX {
+            return true;
+        }
+    }
+    false
+}
+
+/// Decides when one connection is read.
+#[derive(Debug)]
+pub(super) struct ReadTurns {
+    port: Backpressure,
+    load: Arc<ConnectionLoad>,
+    requested: Option<oneshot::Receiver<()>>,
+    /// What remains of the current turn.
+    bytes_left: usize,
+}
+
+impl ReadTurns {
+    pub(super) fn new(port: Backpressure, load: Arc<ConnectionLoad>) -> Self {
+        ReadTurns {
+            port,
+            load,
+            requested: None,
+            bytes_left: 0,
+        }
+    }
+
+    /// Ready if the connection may be read, with the limit in bytes if there is one. Only a connection that has data
+    /// asks for a turn, because HTTP/2 also tries to read whenever it sends.
+    pub(super) fn poll_read_limit(
+        &mut self,
+        context: &mut Context<'_>,
+        poll_data: impl FnOnce(&mut Context<'_>) -> Poll<()>,
+    ) -> Poll<Option<usize>> {
+        if self.needs_turn() {
+            ready!(poll_data(context));
+            if self.port.is_late() {
+                ready!(self.load.poll_short_backlog(context));
+            }
+            self.requested = Some(self.port.request_turn(Group::Caller(self.load.caller())));
+        }
+        ready!(self.poll_turn(context));
+        Poll::Ready((self.bytes_left > 0).then_some(self.bytes_left))
+    }
+
+    /// Counts what was read. A turn ends with its bytes, or when there is no more data.
+    pub(super) fn record_read(&mut self, bytes: usize) {
+        match (self.bytes_left, bytes) {
+            (_, 0) => self.bytes_left = 0,
+            (0, _) => {
+                let allowance = &self.port.0.allowance;
+                allowance.fetch_sub(bytes.cast_signed(), Ordering::Relaxed);
+            }
+            _ => self.bytes_left = self.bytes_left.saturating_sub(bytes),
+        }
+    }
+
+    /// Ready if a handshake may take its next step.
+    pub(super) fn poll_handshake_step(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if self.needs_turn() {
+            self.requested = Some(self.port.request_turn(Group::Handshakes));
+        }
+        ready!(self.poll_turn(context));
+        self.record_read(TURN_BYTES);
+        Poll::Ready(())
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.requested.is_some()
+    }
+
+    fn needs_turn(&self) -> bool {
+        self.bytes_left == 0 && self.requested.is_none() && !self.port.has_allowance()
+    }
+
+    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if let Some(turn) = &mut self.requested {
+            // The queue drops no sender whose receiver is open.
+            let _ = ready!(Pin::new(turn).poll(context));
+            (self.requested, self.bytes_left) = (None, TURN_BYTES);
+        }
+        Poll::Ready(())
+    }
+}
