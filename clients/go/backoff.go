@@ -44,6 +44,9 @@ func (b *backoff) failed(err error, roundLength int) time.Duration {
 		*b = backoff{pause: min(2*b.pause, maxPause), timeout: timeout, hadTimeout: b.hadTimeout || b.timedOut, rounds: b.rounds + 1}
 	}
 	if requested, ok := retryAfter(err); ok {
+		if isOverloaded(err) {
+			requested += rand.N(requested/2 + 1) // A node refuses many calls at once.
+		}
 		return max(pause, requested)
 	}
 	return pause

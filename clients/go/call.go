@@ -69,15 +69,21 @@ func (c *Client) call(ctx context.Context, options callOptions, send sendFunc) (
 		}
 		if options.waits && time.Since(started) > 4*(probeInterval+a.backoff.timeout) {
 			// Probes have succeeded since the last failure, so this is a new outage.
-			a.backoff, failingSince = initial, time.Now()
+			a.backoff, a.failingSince, failingSince = initial, time.Time{}, time.Now()
 		} else if options.waits && isFirst {
-			failingSince = time.Now() // The time in the queue was no outage: healthy nodes also recall waiters.
+			failingSince = time.Now() // The time in the queue was no outage: older nodes do not mark their recalls.
 		}
-		if !options.outage.record(failure) && time.Since(failingSince) >= warnAfter {
+		if isRecall(err) {
+			options.outage.end()
+			a.failingSince, failingSince = time.Time{}, time.Now()
+		} else if !options.outage.record(failure) && time.Since(failingSince) >= warnAfter {
 			c.log.keepsFailing(failure)
 		}
 		sleep(ctx, min(a.failed(err), options.timeLeft()))
 		if options.timeLeft() <= 0 || options.isSpent != nil && options.isSpent() {
+			return nil, failure
+		}
+		if !a.awaitBudget(ctx, err) && ctx.Err() == nil {
 			return nil, failure
 		}
 	}
@@ -90,8 +96,16 @@ type attempts struct {
 	options callOptions
 	backoff backoff
 	node    *node // nil before the first attempt
-	urgent  bool  // a waiter may have a position, which it must not lose in the call limit
-	wasCut  bool  // the last attempt failed only because its stream ended or its credentials were old
+
+	// The last attempt.
+	sentAt      time.Duration // since the router's epoch; never if it reached no node
+	wasCut      bool          // it failed only because its stream ended or its credentials were old
+	wasHeldBack bool          // its time ended in the call limit
+
+	failingSince  time.Time // zero before the first failure
+	positionUntil time.Time // a waiter may have a position until then
+	skipsLimit    bool      // a waiter must not lose its position in the call limit
+	hadLastChance bool      // it has made its retry without the budget
 }
 
 func (c *Client) newAttempts(options callOptions) attempts {
@@ -116,13 +130,15 @@ func (a *attempts) next(ctx context.Context, send sendFunc) (response, error) {
 
 // sendInTurn first waits until the cluster is known, and the call limit has room.
 func (a *attempts) sendInTurn(ctx context.Context, send sendFunc) (result response, err error) {
+	a.sentAt, a.wasHeldBack = never, false
 	if !a.options.followsAcquire || a.client.cluster.pinned == "" {
 		if err := a.client.cluster.verify(ctx, a.options.timeLeft(), max(a.backoff.timeout, attemptTimeout)); err != nil {
 			return nil, err
 		}
 	}
-	if permits := a.options.callLimit; permits != nil && !a.urgent {
+	if permits := a.options.callLimit; permits != nil && !a.skipsLimit {
 		if err := permits.enter(ctx, a.options.deadline); err != nil {
+			a.wasHeldBack = true
 			return nil, err
 		}
 		if a.options.waits {
@@ -156,7 +172,7 @@ func (a *attempts) route(ctx context.Context, send sendFunc) (result response, e
 	}
 	if err != nil {
 		_, a.wasCut = err.(streamEnded)
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && !isRecall(err) && !(isBusy(err) && a.node.isCompleting(0)) {
 			c.router.members.doubt(a.node)
 		}
 		return nil, annotate(a.node.String()+": ", err, "")
@@ -166,13 +182,21 @@ func (a *attempts) route(ctx context.Context, send sendFunc) (result response, e
 		if c.events != nil {
 			c.events.answered(a.node, reported)
 		}
-		c.router.answered(current, a.node, result.GetHeader().Leader.GetAddress())
+		c.router.answered(current, a.node, result.GetHeader())
 	}
 	return result, nil
 }
 
-func (a *attempts) send(ctx context.Context, send sendFunc) (response, error) {
+// send makes the attempt at its node, and records whether the node is slow or silent.
+func (a *attempts) send(ctx context.Context, send sendFunc) (result response, err error) {
+	r := a.client.router
+	a.sentAt = r.now()
 	limit, timeout := a.options.timeLeft(), a.backoff.timeout
+	if a.followsPace() {
+		timeout = max(timeout, a.node.pace.timeout(a.sentAt))
+	} else if a.isUrgent() {
+		a.node.hurry()
+	}
 	if !a.options.waits {
 		limit = min(limit, timeout)
 	}
@@ -187,24 +211,19 @@ func (a *attempts) send(ctx context.Context, send sendFunc) (response, error) {
 	}
 	defer conn.done()
 	if a.options.waits {
-		return conn.sendProbed(ctx, timeout, a.options.outage, send)
+		result, err = conn.sendProbed(ctx, timeout, a.options.outage, send)
+	} else {
+		result, err = send(ctx, conn)
 	}
-	return send(ctx, conn)
-}
-
-// failed chooses the next node, and returns the pause before the next attempt.
-func (a *attempts) failed(err error) time.Duration {
-	if a.wasCut {
-		// Proxies limit the size and the age of streams. If the node is dead, it refuses the single call.
-		a.wasCut, a.urgent = false, a.options.waits
-		return 0
+	if err != nil {
+		conn.reportSilence(a.sentAt, err, a.isUrgent())
+		return nil, err
 	}
-	roundLength := 1
-	if a.node != nil {
-		a.node, roundLength = a.client.router.failed(a.node, a.backoff.rounds+1)
-		a.urgent = a.options.waits && (status.Code(err) != codes.ResourceExhausted || errorInfo(err) == nil)
+	now := r.now()
+	conn.completed.mark(now)
+	r.budget.refill(now)
+	if a.followsPace() {
+		a.node.pace.record(now-a.sentAt, now)
 	}
-	a.client.router.search()
-	a.client.router.members.ask(nil)
-	return a.backoff.failed(err, roundLength)
+	return result, nil
 }

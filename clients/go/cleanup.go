@@ -171,7 +171,8 @@ func (q *cleanup) enqueue(job *cleanupJob, failure error) {
 	}
 	if !q.retrying {
 		q.retrying = true
-		go q.retry()
+		requested, _ := retryAfter(failure)
+		go q.retry(min(max(requested, minPause), cleanupInterval))
 	}
 	if !q.watching {
 		q.watching = true
@@ -179,11 +180,11 @@ func (q *cleanup) enqueue(job *cleanupJob, failure error) {
 	}
 }
 
-// retry runs until the queue is empty.
-func (q *cleanup) retry() {
+// retry begins after a pause, and runs until the queue is empty.
+func (q *cleanup) retry(pause time.Duration) {
 	open := q.client.router.open
 	a := q.client.newAttempts(callOptions{callLimit: q.callLimit, followsAcquire: true})
-	for pause := minPause; ; {
+	for {
 		sleep(open, pause)
 		q.mu.Lock()
 		if len(q.queue) == 0 || open.Err() != nil {

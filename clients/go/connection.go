@@ -97,11 +97,13 @@ func (c *observedConn) Read(buffer []byte) (int, error) {
 type connection struct {
 	pb.IssuerClient
 	transport
-	router   *router
-	endpoint string
-	users    atomic.Int64 // the calls, and the node until it replaces the connection
-	readAt   atomic.Int64 // since the router's epoch
-	alive    chan struct{}
+	router      *router
+	endpoint    string
+	users       atomic.Int64 // the calls, and the node until it replaces the connection
+	readAt      atomic.Int64 // since the router's epoch
+	alive       chan struct{}
+	completed   lastCompletion
+	handshakeAt *time.Duration // see isInNewHandshake; under the mutex of the node
 
 	pipeline pipeline
 
@@ -122,7 +124,7 @@ func newConnection(r *router, endpoint, address string) (_ *connection, err erro
 	conn.pipeline.connection = conn
 	conn.users.Store(1)
 	conn.transport, err = r.connect(endpoint, address, func() {
-		conn.readAt.Store(int64(time.Since(r.epoch)))
+		conn.readAt.Store(int64(r.now()))
 		conn.signalAlive()
 	})
 	return conn, err
@@ -146,25 +148,26 @@ func (conn *connection) done() {
 	}
 }
 
-// Invoke makes each single call.
-func (conn *connection) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
-	started := time.Now()
-	err := conn.transport.Invoke(ctx, method, request, reply, options...)
-	conn.reportSilence(started, err)
-	return err
-}
-
 // reportSilence tells the router if an attempt has timed out, and nothing has arrived since it started.
-func (conn *connection) reportSilence(started time.Time, err error) {
-	if since := started.Sub(conn.router.epoch); status.Code(err) == codes.DeadlineExceeded && conn.isSilentSince(since) {
-		conn.router.suspect(since)
+func (conn *connection) reportSilence(since time.Duration, err error, isUrgent bool) {
+	if status.Code(err) == codes.DeadlineExceeded && conn.isSilentSince(since) {
+		conn.router.suspect(since, isUrgent)
 	}
 }
 
-// status is shared by several calls, so none may cancel it.
-func (conn *connection) status(timeout time.Duration) (*pb.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(conn.router.open, timeout)
-	defer cancel()
+// isInNewHandshake reports whether a connection that is silent since a time has been connecting for less
+// than handshakeGrace. gRPC does not report when it begins, so this counts from the first silent attempt.
+func (conn *connection) isInNewHandshake(since time.Duration) bool {
+	if conn.GetState() == connectivity.Ready {
+		return false
+	}
+	if conn.handshakeAt == nil || !conn.isSilentSince(*conn.handshakeAt) {
+		conn.handshakeAt = &since
+	}
+	return conn.router.now()-*conn.handshakeAt < handshakeGrace
+}
+
+func (conn *connection) status(ctx context.Context) (*pb.StatusResponse, error) {
 	state, err := pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{})
 	if err == nil {
 		conn.awaitReportedState(ctx) // Otherwise the router could skip a leader that has just answered.
@@ -221,7 +224,7 @@ func (conn *connection) probe() {
 	for w := range waiters {
 		timeout = max(timeout, w.probeTimeout)
 	}
-	state, err := conn.status(timeout)
+	state, err := conn.sendProbe(timeout)
 	if state.GetInTouch() {
 		for w := range waiters {
 			w.outage.end()
@@ -238,4 +241,26 @@ func (conn *connection) probe() {
 	for w := range waiters {
 		w.cancel(err)
 	}
+}
+
+// sendProbe extends its timeout while this connection completes calls. The extension has a limit, because
+// behind a load balancer, those calls may reach another node than the probe and the waiters.
+func (conn *connection) sendProbe(timeout time.Duration) (*pb.StatusResponse, error) {
+	r := conn.router
+	sentAt := r.now()
+	ctx, cancel := context.WithTimeout(r.open, max(timeout, maxSlowTimeout))
+	defer cancel()
+	go func() {
+		sleep(ctx, timeout)
+		for ctx.Err() == nil && conn.completed.excuses(sentAt, r.now()) {
+			sleep(ctx, probeInterval)
+		}
+		cancel()
+	}()
+	state, err := conn.status(ctx)
+	if err != nil && ctx.Err() != nil && r.open.Err() == nil {
+		err = status.Error(codes.DeadlineExceeded, "the node did not answer a probe")
+	}
+	conn.reportSilence(sentAt, err, true)
+	return state, err
 }

@@ -71,7 +71,7 @@ func TestCertificateChangesWhileTheConnectionIsSuspected(t *testing.T) {
 		f.replace(s.config.CertFile, certificate)
 		time.Sleep(twoReads - 100*ms - f.elapsed())
 		f.forget()
-		f.router.suspect(f.elapsed())
+		f.router.suspect(f.elapsed(), true)
 		time.Sleep(time.Second)
 		equal(f, f.inspectCode(), codes.OK)
 		equal(f, f.last("Inspect").presents(certificate), true)

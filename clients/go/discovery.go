@@ -109,7 +109,7 @@ func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration)
 	if verified {
 		return nil
 	}
-	answers := c.survey(timeout)
+	answers := c.survey(timeout, known != "") // Only a known cluster can have leases of this client.
 	var members []answer
 	defer func() { go c.drain(members, answers, known == "") }()
 
@@ -170,11 +170,11 @@ type answer struct {
 
 // survey asks all nodes, and closes the channel after the last answer. It waits for running
 // lookups, because they may lead to the known cluster.
-func (c *knownCluster) survey(timeout time.Duration) <-chan answer {
+func (c *knownCluster) survey(timeout time.Duration, isUrgent bool) <-chan answer {
 	answers := make(chan answer)
 	var group waitGroup
 	ask := func(n *node) {
-		state, err := n.status(c.router.open, timeout)
+		state, err := n.status(c.router.open, timeout, isUrgent)
 		c.noteOrigin(n, state.GetHeader())
 		if err = cmp.Or(err, checkMember(state.GetHeader()), c.router.members.checkOrigin(n, state.GetHeader())); err != nil {
 			err = annotate(n.String()+": ", err, "")
@@ -267,7 +267,7 @@ func (c *knownCluster) decide(members []answer) error {
 		c.appliedIndex, c.lastToken = max(c.appliedIndex, m.Header.AppliedIndex), max(c.lastToken, m.LastToken)
 	}
 	c.router.members.setCluster(id)
-	c.router.answered(c.router.current.Load(), members[0].node, first.Leader.GetAddress())
+	c.router.answered(c.router.current.Load(), members[0].node, first)
 	c.id, c.issuer, c.verified, c.disputed = id, first.Issuer, true, false
 	return nil
 }

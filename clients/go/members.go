@@ -217,9 +217,8 @@ func (m *members) status(n *node) (*pb.StatusResponse, error) {
 		return nil, err
 	}
 	defer conn.done()
-	state, err := pb.NewClusterClient(conn.transport).Status(ctx, &pb.StatusRequest{})
+	state, err := conn.status(ctx)
 	if err == nil {
-		conn.awaitReportedState(ctx)
 		m.observe(n.endpoint, state)
 	}
 	return state, err

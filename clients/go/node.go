@@ -26,7 +26,9 @@ type node struct {
 	endpoint, address string
 	listedAt          atomic.Pointer[time.Time] // the start of the last lookup that returned the address
 	failedAt          recent
-	isForeign         atomic.Bool // its last response was not from the pinned cluster
+	pace              pace
+	urgency           chan struct{} // has a value if an urgent attempt has begun since the race last looked
+	isForeign         atomic.Bool   // its last response was not from the pinned cluster
 
 	// The client uses a node that it has learned from the members only while it is approved.
 	isLearned  bool
@@ -36,12 +38,13 @@ type node struct {
 	mu         sync.Mutex
 	connection *connection
 	racing     chan struct{} // nil unless the connection is suspected; closed when the race is decided
+	dialLimit  dialLimit     // belongs to the race while there is one
 	closed     bool
 }
 
 func newNode(r *router, endpoint, address string) (*node, error) {
 	conn, err := newConnection(r, endpoint, address)
-	return &node{endpoint: endpoint, address: address, connection: conn}, err
+	return &node{endpoint: endpoint, address: address, connection: conn, urgency: make(chan struct{}, 1)}, err
 }
 
 // close ends the calls on the current connection. It can block for 5 s.
@@ -103,6 +106,24 @@ func (n *node) isUsable() bool {
 	return state == connectivity.Ready || state == connectivity.Idle
 }
 
+// isPreferable reports whether a hint may lead to the node.
+func (n *node) isPreferable() bool { return n.isUsable() && !n.failedAt.within(avoidFor) }
+
+// isCompleting reports whether the node has completed a call recently, and after a time.
+func (n *node) isCompleting(after time.Duration) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.connection.completed.excuses(after, n.connection.router.now())
+}
+
+// hurry lets a race open its next connection despite the dial limit.
+func (n *node) hurry() {
+	select {
+	case n.urgency <- struct{}{}:
+	default:
+	}
+}
+
 // use returns the connection for an attempt, and waits for a race first. The caller must call done.
 func (n *node) use(ctx context.Context, timeout time.Duration) (*connection, error) {
 	n.mu.Lock()
@@ -118,28 +139,37 @@ func (n *node) use(ctx context.Context, timeout time.Duration) (*connection, err
 	return n.connection, nil
 }
 
-func (n *node) status(ctx context.Context, timeout time.Duration) (*pb.StatusResponse, error) {
-	started := time.Now()
+func (n *node) status(ctx context.Context, timeout time.Duration, isUrgent bool) (*pb.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if isUrgent {
+		n.hurry()
+	}
 	conn, err := n.use(ctx, timeout)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.done()
-	return conn.status(timeout - time.Since(started))
+	sentAt := conn.router.now()
+	state, err := conn.status(ctx)
+	conn.reportSilence(sentAt, err, isUrgent)
+	return state, err
 }
 
 // suspect starts a race if the node's connection has received nothing since a time.
-func (n *node) suspect(since time.Duration) {
+func (n *node) suspect(since time.Duration, isUrgent bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	old := n.connection
 	if n.racing != nil || !old.isSilentSince(since) || old.GetState() == connectivity.Idle {
 		return
 	}
-	select {
-	case <-old.alive:
-	default:
+	if !isUrgent && (old.isInNewHandshake(since) || n.dialLimit.timeUntilNext() > 0) {
+		return
 	}
+	// Earlier signals do not count.
+	await(old.router.open, old.alive, 0)
+	await(old.router.open, n.urgency, 0)
 	n.racing = make(chan struct{})
 	go func() {
 		winner := n.race(old)
@@ -180,16 +210,32 @@ func (n *node) race(old *connection) *connection {
 			break
 		}
 		fresh.Connect()
-		select {
-		case <-fresh.alive:
-			return fresh
-		case <-old.alive:
-			fresh.done()
-			return old
-		case <-time.After(limit):
-		case <-open.Done():
+		n.dialLimit.opened()
+		graceEnd := time.Now().Add(handshakeGrace)
+		winner := firstAlive(old, fresh, limit, nil)
+		if rest := max(time.Until(graceEnd), n.dialLimit.timeUntilNext()); winner == nil && rest > 0 {
+			winner = firstAlive(old, fresh, rest, n.urgency)
 		}
-		fresh.done()
+		if winner != fresh {
+			fresh.done()
+		}
+		if winner != nil {
+			return winner
+		}
 	}
 	return old
+}
+
+// firstAlive returns the first connection to receive anything, or nil after the limit or an interruption.
+func firstAlive(old, fresh *connection, limit time.Duration, interruption <-chan struct{}) *connection {
+	select {
+	case <-fresh.alive:
+		return fresh
+	case <-old.alive:
+		return old
+	case <-time.After(limit):
+	case <-interruption:
+	case <-old.router.open.Done():
+	}
+	return nil
 }

@@ -49,8 +49,9 @@ type stream struct {
 	unanswered map[uint64]operation // also those whose callers have left
 	waits      int                  // among the unanswered
 	callers    int
-	probing    bool  // a probe is scheduled
-	silent     bool  // it has had no response since the last probe
+	probing    bool // a probe is scheduled
+	silent     bool // it has had no response since the last probe
+	completed  lastCompletion
 	failure    error // why it has ended
 }
 
@@ -99,7 +100,7 @@ func (p *pipeline) try(ctx context.Context, request *pb.PipelineRequest) (_ *pb.
 	if s == nil {
 		return nil, false, nil
 	}
-	defer func() { p.leave(s, err) }()
+	defer func() { p.leave(s, now, err) }()
 
 	select {
 	case response, ok := <-responses:
@@ -110,9 +111,7 @@ func (p *pipeline) try(ctx context.Context, request *pb.PipelineRequest) (_ *pb.
 	case <-ctx.Done():
 		// Without this, callers that always cancel before the timeout would keep a stuck stream.
 		time.AfterFunc(attemptTimeout, func() { p.retireIfUnanswered(s, request.Id) })
-		err = status.FromContextError(ctx.Err()).Err()
-		p.connection.reportSilence(now, err)
-		return nil, true, err
+		return nil, true, status.FromContextError(ctx.Err()).Err()
 	}
 }
 
@@ -175,12 +174,15 @@ func (p *pipeline) probe(s *stream) {
 	}
 }
 
-func (p *pipeline) leave(s *stream, err error) {
+func (p *pipeline) leave(s *stream, sentAt time.Time, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s.callers--
 	// Behind a load balancer, only a new stream can reach another node.
-	if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded || s != p.current {
+	r, code := p.connection.router, status.Code(err)
+	hasFailed := code == codes.Unavailable && !isRecall(err) ||
+		code == codes.DeadlineExceeded && !s.completed.excuses(sentAt.Sub(r.epoch), r.now())
+	if hasFailed || s != p.current {
 		p.retireLocked(s)
 	} else if s.callers == 0 {
 		s.timer.Reset(streamIdleTimeout)
@@ -233,7 +235,9 @@ func (p *pipeline) deliver(s *stream, response *pb.PipelineResponse) {
 		s.ready, p.pause = true, 0
 		s.timer.Reset(streamIdleTimeout)
 	}
-	s.silent = false
+	if s.silent = false; response.GetFailure() == nil {
+		s.completed.mark(p.connection.router.now())
+	}
 	s.answer(response)
 }
 
@@ -271,10 +275,15 @@ func (p *pipeline) retireAfterGoAway(ctx context.Context, s *stream) {
 	}
 }
 
+// retireIfUnanswered looks again later if the stream is only slow.
 func (p *pipeline) retireIfUnanswered(s *stream, id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, found := s.unanswered[id]; found {
+	switch _, found := s.unanswered[id]; {
+	case !found:
+	case s.completed.excuses(0, p.connection.router.now()):
+		time.AfterFunc(attemptTimeout, func() { p.retireIfUnanswered(s, id) })
+	default:
 		p.retireLocked(s)
 	}
 }

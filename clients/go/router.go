@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
 )
 
 // avoidFor is how long the router ignores hints to a node that has failed. Followers name a dead
@@ -40,14 +42,18 @@ type router struct {
 	singleCalls bool
 	epoch       time.Time
 	current     atomic.Pointer[node] // nil until a node has answered
+	leader      atomic.Pointer[node] // nil unless the last of the answers has named one of the nodes
 	answers     atomic.Uint64        // counts the responses that have chosen or confirmed current
 	failedAt    recent               // the last failure, unless a node has answered since
 	searching   atomic.Bool
+	budget      retryBudget
 
 	// open ends after the last release, which may still need a lookup.
 	open       context.Context
 	disconnect context.CancelFunc
 }
+
+func (r *router) now() time.Duration { return time.Since(r.epoch) }
 
 // nodes returns those that calls may use.
 func (r *router) nodes() []*node {
@@ -70,43 +76,55 @@ func (r *router) allNodes() []*node {
 }
 
 // answered stays at n, or moves to the leader that it named, unless the router has left from meanwhile.
-func (r *router) answered(from, n *node, leader string) {
+func (r *router) answered(from, n *node, header *pb.ResponseHeader) {
 	r.members.poll()
-	if !n.isAt(leader) {
-		nodes := r.nodes()
-		if leader != "" && !slices.ContainsFunc(nodes, func(other *node) bool { return other.isAt(leader) }) {
+	leader, address := n, header.Leader.GetAddress()
+	if !n.isAt(address) {
+		leaders := slices.DeleteFunc(r.nodes(), func(other *node) bool { return !other.isAt(address) })
+		if address != "" && len(leaders) == 0 {
 			r.members.ask(n)
 		}
-		for _, other := range nodes {
-			if other.isAt(leader) && other.isUsable() && !other.failedAt.within(avoidFor) {
-				n = other
-				break
-			}
+		switch i := slices.IndexFunc(leaders, (*node).isPreferable); {
+		case i >= 0:
+			n, leader = leaders[i], leaders[i]
+		case header.NodeId != 0 && header.NodeId == header.Leader.GetNodeId(): // n is an alias of the leader, or a proxy.
+		case len(leaders) > 0:
+			leader = leaders[0]
+		default:
+			leader = nil
 		}
 	}
+	r.leader.Store(leader)
 	r.current.CompareAndSwap(from, n)
 	r.answers.Add(1)
 	r.failedAt.Store(nil)
 	r.refresh(lookupAgeAfterSuccess)
 }
 
-// failed returns the node to try after n, and the number of nodes that take turns in this round of a
-// call. Rounds count from 1.
+// failed moves the calls away from n. Its results are those of [router.after].
 func (r *router) failed(n *node, round int) (next *node, roundLength int) {
 	n.failedAt.mark()
+	next, successor, roundLength := r.after(n, round)
+	r.current.CompareAndSwap(n, successor)
+	return next, roundLength
+}
+
+// after returns the node that a call tries after n, the one for new calls, and the number of nodes that
+// take turns in this round of the call. Rounds count from 1.
+func (r *router) after(n *node, round int) (next, successor *node, roundLength int) {
 	nodes := r.nodes()
 	if len(nodes) == 0 {
-		return n, 1
+		return n, n, 1
 	}
 	after := slices.Index(nodes, n) + 1
 	nodes = slices.Concat(nodes[after:], nodes[:after])
 	isUnusable := func(n *node) bool { return !n.isUsable() }
 	turns := withoutUnlessAll(withoutUnlessAll(nodes, r.isOutdated), isUnusable)
-	r.current.CompareAndSwap(n, turns[0])
+	successor = turns[0]
 	if round%outdatedRound == 0 {
 		turns = withoutUnlessAll(nodes, isUnusable)
 	}
-	return turns[0], len(turns)
+	return turns[0], successor, len(turns)
 }
 
 func withoutUnlessAll(nodes []*node, isUnwanted func(*node) bool) []*node {
@@ -130,12 +148,24 @@ func (r *router) mayBeReused(n *node) bool {
 	return r.isOutdated(n) && slices.ContainsFunc(r.nodes(), func(other *node) bool { return !r.isOutdated(other) })
 }
 
+// isCompleting reports whether any node has completed a call recently, and after a time.
+func (r *router) isCompleting(after time.Duration) bool {
+	return slices.ContainsFunc(r.nodes(), func(n *node) bool { return n.isCompleting(after) })
+}
+
 // suspect checks all connections that have been silent since a time. A NAT forgets them together,
 // and a short lease cannot wait for a timeout at each.
-func (r *router) suspect(since time.Duration) {
+func (r *router) suspect(since time.Duration, isUrgent bool) {
+	isUrgent = isUrgent && !r.isCompleting(since) // The call can then use a connection that works.
 	for _, n := range r.nodes() {
-		n.suspect(since)
+		n.suspect(since, isUrgent)
 	}
+}
+
+// searchAll looks for new addresses and new members.
+func (r *router) searchAll() {
+	r.search()
+	r.members.ask(nil)
 }
 
 // search repeats the lookups until a node answers, also during a long attempt at an old address.

@@ -29,6 +29,20 @@ func retryAfter(err error) (time.Duration, bool) {
 	return fromMillis(ms), err == nil
 }
 
+// isRecall reports whether a healthy node has ended a wait, to find out whether its process is frozen.
+func isRecall(err error) bool {
+	if status.Code(err) != codes.Unavailable {
+		return false
+	}
+	pause, ok := retryAfter(err)
+	return ok && pause == 0 && errorInfo(err).GetReason() == "UNKNOWN_OUTCOME"
+}
+
+func isOverloaded(err error) bool { return errorInfo(err).GetReason() == "OVERLOADED" }
+
+// isBusy reports whether too much load can be the cause of err.
+func isBusy(err error) bool { return status.Code(err) == codes.DeadlineExceeded || isOverloaded(err) }
+
 func isRetryable(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded:

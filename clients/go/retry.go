@@ -1,0 +1,154 @@
+package fencepost
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	// minRecallAge is half the age below which a node recalls no call. An earlier recall gets a pause.
+	minRecallAge = 500 * time.Millisecond
+	// positionTime is longer than the cluster keeps the position of a waiter without a call.
+	positionTime = 5 * time.Second
+	// freeRetryTime is how long a call may fail without the budget, so that a failover costs nothing.
+	freeRetryTime = time.Second
+	// minBudgetPause is the pause at an empty budget, to which jitter adds up to the same time again.
+	minBudgetPause = 250 * time.Millisecond
+)
+
+// isUrgent reports whether a lease, a position in a queue or a cleanup depends on the next attempt.
+// All other calls are new work. A watch counts as a waiter, because it never refills the budget.
+func (a *attempts) isUrgent() bool {
+	return a.options.followsAcquire || a.options.method == "Renew" || a.options.waits && time.Now().Before(a.positionUntil)
+}
+
+// followsPace reports whether the attempts get their timeouts from the pace of their node, and set it.
+func (a *attempts) followsPace() bool { return !a.options.waits && !a.isUrgent() }
+
+// failed chooses the next node, and returns the pause before the next attempt.
+func (a *attempts) failed(err error) time.Duration {
+	if a.options.waits && a.node != nil && !a.wasHeldBack {
+		isRefusal := status.Code(err) == codes.ResourceExhausted && errorInfo(err) != nil
+		if a.skipsLimit = !isRefusal; !isRefusal {
+			a.positionUntil = time.Now().Add(positionTime)
+		}
+	}
+	if isRecall(err) {
+		if a.client.router.now()-a.sentAt < minRecallAge {
+			return a.backoff.failed(err, 1)
+		}
+		return 0
+	}
+	if a.failingSince.IsZero() {
+		a.failingSince = time.Now()
+	}
+	if a.wasCut {
+		// Proxies limit the size and the age of streams. If the node is dead, it refuses the single call.
+		a.wasCut = false
+		return 0
+	}
+	roundLength := 1
+	switch {
+	case a.wasHeldBack:
+	case isOverloaded(err):
+		if a.node != nil {
+			roundLength = a.afterOverload()
+		}
+	case a.node == nil:
+		a.client.router.searchAll()
+	case status.Code(err) == codes.DeadlineExceeded:
+		roundLength = a.afterTimeout()
+	default:
+		a.node, roundLength = a.client.router.failed(a.node, a.backoff.rounds+1)
+		a.client.router.searchAll()
+	}
+	return a.backoff.failed(err, roundLength)
+}
+
+// afterTimeout chooses the next node, and returns the length of the round.
+func (a *attempts) afterTimeout() (roundLength int) {
+	r := a.client.router
+	if a.node.isCompleting(a.sentAt) {
+		return a.excuse(a.isUrgent())
+	}
+	// New addresses would not help a cluster that is only slow.
+	isSlow := r.isCompleting(a.sentAt) || a.followsPace() && a.node.pace.timeout(r.now()) > attemptTimeout
+	if a.node, roundLength = r.failed(a.node, a.backoff.rounds+1); !isSlow {
+		r.searchAll()
+	}
+	return roundLength
+}
+
+// afterOverload prefers the leader, to which a follower could only forward the call. It returns the
+// length of the round.
+func (a *attempts) afterOverload() (roundLength int) {
+	r, refusing := a.client.router, a.node
+	switch leader := r.leader.Load(); {
+	case leader == refusing:
+		// A leader that only refuses may have been replaced.
+		roundLength = a.excuse(a.isUrgent() && time.Since(a.failingSince) >= completionWindow && !leader.isCompleting(0))
+		if !a.isUrgent() {
+			roundLength = 1 // Each pause is longer than the last.
+		}
+	case leader != nil && leader.isPreferable():
+		_, _, roundLength = r.after(refusing, a.backoff.rounds+1)
+		a.node = leader
+		r.current.CompareAndSwap(refusing, leader)
+	default:
+		a.node, roundLength = r.failed(refusing, a.backoff.rounds+1)
+	}
+	return roundLength
+}
+
+// excuse records that the node is slow. Other calls stay there, even if this one tries the next node.
+// It returns the length of the round.
+func (a *attempts) excuse(triesNext bool) int {
+	r := a.client.router
+	if now := r.now(); a.followsPace() {
+		a.node.pace.record(max(now-a.sentAt, attemptTimeout), now)
+	}
+	next, _, roundLength := r.after(a.node, a.backoff.rounds+1)
+	if triesNext {
+		a.node = next
+	}
+	return roundLength
+}
+
+// callerDeadline is the key of the deadline of the caller's context, which [Client.operate] hides from gRPC.
+type callerDeadline struct{}
+
+// awaitBudget delays a retry after err while the budget is empty. Shortly before the end of its time,
+// a call gets one retry without the budget. It returns false if the time of the call ends first.
+func (a *attempts) awaitBudget(ctx context.Context, err error) bool {
+	if a.isUrgent() || !isBusy(err) && time.Since(a.failingSince) < freeRetryTime {
+		return true
+	}
+	r := a.client.router
+	answers := r.answers.Load()
+	for !r.budget.take(r.now()) {
+		left := a.options.timeLeft()
+		if deadline, ok := ctx.Value(callerDeadline{}).(time.Time); ok {
+			left = min(left, time.Until(deadline))
+		}
+		if !a.hadLastChance {
+			if left -= attemptTimeout; left <= 0 {
+				a.hadLastChance = true
+				break
+			}
+		} else {
+			left = a.options.timeLeft() // The caller's deadline ends ctx.
+		}
+		sleep(ctx, min(minBudgetPause+rand.N(minBudgetPause), left))
+		if ctx.Err() != nil || a.options.timeLeft() <= 0 {
+			return false
+		}
+		if r.answers.Load() != answers {
+			a.node = nil // Other calls have found a node that works.
+		}
+	}
+	return true
+}
