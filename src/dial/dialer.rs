@@ -16,6 +16,7 @@ use crate::{
     name::Name,
     now,
     race::{Handshake, Plain, open, race},
+    silence::{SilenceLimit, Watched},
 };
 
 /// Longer timeouts, such as `Duration::MAX`, cannot be added to an instant.
@@ -26,6 +27,9 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 pub struct Dialer {
     target: Target,
     timeout: Duration,
+    /// What a handshake may take in addition to `timeout`.
+    extra_time: Arc<Mutex<Duration>>,
+    silence_limit: Option<SilenceLimit>,
     /// The newest connection to a name.
     in_use: Arc<Mutex<Option<Connected>>>,
 }
@@ -57,6 +61,8 @@ impl Dialer {
         Self {
             target,
             timeout: timeout.min(TIMEOUT_MAX),
+            extra_time: Arc::default(),
+            silence_limit: None,
             in_use: Arc::default(),
         }
     }
@@ -66,8 +72,24 @@ impl Dialer {
         Self {
             target: Target::Name(Arc::clone(name)),
             timeout,
+            extra_time: Arc::default(),
+            silence_limit: None,
             in_use: Arc::default(),
         }
+    }
+
+    /// Closes each connection that exceeds `limit`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_silence_limit(mut self, limit: SilenceLimit) -> Self {
+        self.silence_limit = Some(limit);
+        self
+    }
+
+    /// Lets further handshakes exceed the timeout by `extra_time`, once the server's machine has accepted the connection.
+    #[doc(hidden)]
+    pub fn extend_handshakes(&self, extra_time: Duration) {
+        *lock(&self.extra_time) = extra_time.min(TIMEOUT_MAX);
     }
 
     /// The time for a connection.
@@ -84,7 +106,8 @@ impl Dialer {
         if let Target::Ip(address) = self.target
             && crate::simulation::is_active()
         {
-            return crate::simulation::connect_lazy(endpoint, address, self.timeout);
+            let limit = self.silence_limit.clone();
+            return crate::simulation::connect_lazy(endpoint, address, self.timeout, limit);
         }
         self.connect_lazy_with(endpoint, Plain)
     }
@@ -105,7 +128,7 @@ impl Dialer {
                 }
                 let (address, stream) = dialer.connect(handshake).await?;
                 *lock(&used) = Some(address);
-                Ok::<_, BoxError>(TokioIo::new(stream))
+                Ok::<_, BoxError>(TokioIo::new(Watched::new(stream, dialer.silence_limit)))
             }
         }))
     }
@@ -114,14 +137,15 @@ impl Dialer {
         &self,
         handshake: Arc<H>,
     ) -> Result<(SocketAddr, H::Stream), BoxError> {
-        let started = now();
+        let (started, extra_time) = (now(), *lock(&self.extra_time));
         match &self.target {
             Target::Ip(address) => {
-                let stream = open(*address, handshake, started + self.timeout, None).await?;
+                let deadline = started + self.timeout;
+                let stream = open(*address, handshake, deadline, extra_time, None).await?;
                 Ok((*address, stream))
             }
             Target::Name(name) => {
-                let (address, stream) = race(name, handshake, self.timeout).await?;
+                let (address, stream) = race(name, handshake, self.timeout, extra_time).await?;
                 *lock(&self.in_use) = Some(Connected { address, started });
                 Ok((address, stream))
             }

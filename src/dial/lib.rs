@@ -15,6 +15,7 @@
 mod dialer;
 mod name;
 mod race;
+mod silence;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod simulation;
@@ -25,6 +26,8 @@ use std::net::SocketAddr;
 
 pub use dialer::Dialer;
 pub use race::Handshake;
+#[doc(hidden)]
+pub use silence::SilenceLimit;
 
 use name::Name;
 

@@ -45,15 +45,17 @@ impl Handshake for Plain {
 }
 
 /// Connects to one address. Waits up to `patience` for the server's HTTP/2 settings: some proxies send nothing before
-/// the client does, so silence is no error.
+/// the client does, so silence is no error. The handshake may end `extra_time` after the deadline.
 pub(crate) async fn open<H: Handshake>(
     address: SocketAddr,
     handshake: Arc<H>,
     deadline: Instant,
+    extra_time: Duration,
     patience: Option<Duration>,
 ) -> Result<H::Stream, BoxError> {
     let connecting = async {
-        let stream = TcpStream::connect(address).await?;
+        let accepted = timeout_at(deadline, TcpStream::connect(address)).await;
+        let stream = accepted.map_err(|_| timed_out())??;
         stream.set_nodelay(true)?;
         if let Some(patience) = patience
             && let Ok(received) = timeout(patience, stream.peek(&mut [0])).await
@@ -61,9 +63,9 @@ pub(crate) async fn open<H: Handshake>(
         {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        handshake.run(stream, deadline).await
+        handshake.run(stream, deadline + extra_time).await
     };
-    let connected = timeout_at(deadline, connecting).await;
+    let connected = timeout_at(deadline + extra_time, connecting).await;
     connected.unwrap_or_else(|_| Err(timed_out()))
 }
 
@@ -72,6 +74,7 @@ pub(crate) async fn race<H: Handshake>(
     name: &Arc<Name>,
     handshake: Arc<H>,
     limit: Duration,
+    extra_time: Duration,
 ) -> Result<(SocketAddr, H::Stream), BoxError> {
     name.wait_for_addresses(limit).await?;
     let deadline = now() + limit;
@@ -83,7 +86,13 @@ pub(crate) async fn race<H: Handshake>(
         if let Some(&address) = untried.first().filter(|_| now() < deadline) {
             let has_rivals = untried.len() > 1 || !running.is_empty();
             let patience = (has_rivals && !H::NEEDS_ANSWER).then_some(limit / 2);
-            let opening = open(address, Arc::clone(&handshake), deadline, patience);
+            let opening = open(
+                address,
+                Arc::clone(&handshake),
+                deadline,
+                extra_time,
+                patience,
+            );
             running.spawn(async move { Ok((address, opening.await?)) });
             tried.push(address);
         }
