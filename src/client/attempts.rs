@@ -19,7 +19,13 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_millis(500);
 const ROUND_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A healthy node may end a waiting call of this age, to see whether its process still runs.
-const RECALL_AGE_MIN: Duration = Duration::from_secs(1);
+pub(crate) const RECALL_AGE_MIN: Duration = Duration::from_secs(1);
+
+/// A failover takes less than this. Until then, only timeouts and overload cost a retry from the budget.
+const FREE_FAILURES_FOR: Duration = Duration::from_secs(1);
+
+/// With this much time left, a call makes one attempt although the budget is empty.
+const LAST_ATTEMPT_TIME: Duration = Duration::from_secs(1);
 
 /// How often a waiting call logs that no node can process it.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -41,13 +47,20 @@ pub(crate) struct Attempts {
     deadline: BootInstant,
     /// The limit for the timeout of the first attempt.
     patience: Duration,
+    is_new_work: bool,
+    /// The next attempt needs a retry from the budget.
+    pub(crate) needs_budget: bool,
+    has_skipped_budget: bool,
+    first_failure: Option<BootInstant>,
     pub(crate) count: u32,
     /// Attempts that timed out. Each doubles the timeout of the next one.
     unanswered: u32,
     pub(crate) rounds: u32,
     pub(crate) tried: Vec<Address>,
-    /// The node that reported overload in the last round. The next round prefers another node.
+    /// The node that reported overload in the last round. The next round prefers another node, unless this is the leader.
     pub(crate) overloaded_node: Option<Address>,
+    /// The node that has recalled the last attempt, and gets the next one.
+    pub(crate) recalled_by: Option<Address>,
     /// An attempt may have taken effect. No later failure resets this.
     pub(crate) outcome_unknown: bool,
     /// An attempt waits for its response.
@@ -57,6 +70,8 @@ pub(crate) struct Attempts {
     /// The nodes whose last answer was to refuse a TLS connection, and why.
     tls_refusals: BTreeMap<Address, Cause>,
     backoff: Option<BackoffReason>,
+    /// The last round has ended with overload, and no attempt has failed since.
+    was_overloaded: bool,
     /// When the wait in the queue ends, if the call waits.
     wait_deadline: Option<BootInstant>,
     /// When the last round ended, and since when all rounds have failed.
@@ -78,16 +93,22 @@ impl Attempts {
             started: now,
             deadline: now.plus(timeout),
             patience: Duration::MAX,
+            is_new_work: false,
+            needs_budget: false,
+            has_skipped_budget: false,
+            first_failure: None,
             count: 0,
             unanswered: 0,
             rounds: 0,
             tried: Vec::new(),
             overloaded_node: None,
+            recalled_by: None,
             outcome_unknown: false,
             is_in_flight: false,
             cause: None,
             tls_refusals: BTreeMap::new(),
             backoff: None,
+            was_overloaded: false,
             wait_deadline: None,
             last_round: now,
             failing_since: now,
@@ -110,6 +131,16 @@ impl Attempts {
         self
     }
 
+    pub(crate) fn with_new_work(mut self, is_new_work: bool) -> Self {
+        self.is_new_work = is_new_work;
+        self
+    }
+
+    /// Returns whether the next attempt is [new work](super::slow_nodes). A request that may be in a queue is urgent.
+    pub(crate) fn is_new_work(&self) -> bool {
+        self.is_new_work && !(self.wait_deadline.is_some() && self.outcome_unknown)
+    }
+
     pub(crate) fn remaining_wait(&self, now: BootInstant) -> Duration {
         self.wait_deadline
             .map_or(Duration::ZERO, |until| until.since(now))
@@ -127,6 +158,16 @@ impl Attempts {
     }
 
     pub(crate) fn next_timeout(&self, attempt_timeout: Duration, now: BootInstant) -> Duration {
+        self.next_timeout_above(Duration::ZERO, attempt_timeout, now)
+    }
+
+    /// The timeout of the next attempt at a node that may need `minimum`, in addition to any wait.
+    pub(crate) fn next_timeout_above(
+        &self,
+        minimum: Duration,
+        attempt_timeout: Duration,
+        now: BootInstant,
+    ) -> Duration {
         let remaining = self.remaining(now);
         if self.retry_policy == RetryPolicy::Never {
             // This call cannot be retried after a timeout, so a shorter one would gain nothing.
@@ -140,7 +181,9 @@ impl Attempts {
         };
         let doubled = first.saturating_mul(1 << self.unanswered.min(10));
         // A call in the queue gets no response until its wait ends.
-        let timeout = doubled.saturating_add(self.remaining_wait(now));
+        let timeout = doubled
+            .max(minimum)
+            .saturating_add(self.remaining_wait(now));
         timeout.min(remaining)
     }
 
@@ -169,6 +212,32 @@ impl Attempts {
         }
     }
 
+    /// Decides whether the retry after `error` needs the budget, if it is new work.
+    pub(crate) fn record_cost(&mut self, error: &AttemptError, now: BootInstant) {
+        let is_timeout = matches!(error.cause, Cause::NoAnswer { .. });
+        self.needs_budget = match error.next {
+            // An attempt that has only waited in the client has cost the node nothing.
+            NextStep::Excused => error.outcome_unknown,
+            NextStep::BackOff(_) => true,
+            _ => is_timeout,
+        };
+        let failing_for = now.since(*self.first_failure.get_or_insert(now));
+        // A request that joins a queue does not refill the budget, so waiters would return only slowly after an outage.
+        self.needs_budget |= failing_for >= FREE_FAILURES_FOR
+            && self.wait_deadline.is_none()
+            && !matches!(error.next, NextStep::Excused);
+    }
+
+    /// How long a call that has found the budget empty pauses, up to `delay`. `None` if it makes its last attempt now.
+    pub(crate) fn budget_pause(&mut self, delay: Duration, now: BootInstant) -> Option<Duration> {
+        let remaining = self.remaining(now);
+        if self.has_skipped_budget {
+            return Some(delay.min(remaining));
+        }
+        self.has_skipped_budget = remaining <= LAST_ATTEMPT_TIME;
+        (!self.has_skipped_budget).then(|| delay.min(remaining.saturating_sub(LAST_ATTEMPT_TIME)))
+    }
+
     /// Records a failed attempt. Returns the kind of error if the failure ends the call.
     pub(crate) fn record_failure(
         &mut self,
@@ -190,15 +259,22 @@ impl Attempts {
                 self.tls_refusals.remove(&address);
             }
         }
-        if !matches!(error.next, NextStep::TrySameNode) {
-            self.tried.push(address);
+        self.was_overloaded = false;
+        match error.next {
+            NextStep::Recalled => self.recalled_by = Some(address),
+            NextStep::TrySameNode => {}
+            NextStep::Excused if self.is_new_work() => {}
+            _ => self.tried.push(address),
         }
         let final_error = match error.next {
             NextStep::Fail(kind) => Some(kind),
             _ if error.outcome_unknown && self.retry_policy == RetryPolicy::Never => {
                 Some(ErrorKind::UnknownOutcome)
             }
-            NextStep::TryNextNode | NextStep::TrySameNode => None,
+            NextStep::TryNextNode
+            | NextStep::TrySameNode
+            | NextStep::Excused
+            | NextStep::Recalled => None,
             NextStep::BackOff(delay) => {
                 self.backoff = Some(BackoffReason::Overloaded(delay));
                 None
@@ -236,6 +312,10 @@ impl Attempts {
         (of_all || of_endpoints).then(|| cause.clone())
     }
 
+    pub(crate) fn has_cause(&self) -> bool {
+        self.cause.is_some()
+    }
+
     pub(crate) fn is_write(&self) -> bool {
         self.retry_policy != RetryPolicy::ReadOnly
     }
@@ -256,7 +336,8 @@ impl Attempts {
             }
         });
         let last = self.tried.pop();
-        self.overloaded_node = last.filter(|_| matches!(reason, BackoffReason::Overloaded(_)));
+        self.was_overloaded = matches!(reason, BackoffReason::Overloaded(_));
+        self.overloaded_node = last.filter(|_| self.was_overloaded);
         self.tried.clear();
         (reason, round)
     }
@@ -277,12 +358,6 @@ impl Attempts {
         is_due
     }
 
-    /// Restores the reason that [`new_round`](Self::new_round) took, because the call ends instead of backing
-    /// off.
-    pub(crate) fn restore_backoff(&mut self, reason: BackoffReason) {
-        self.backoff = Some(reason);
-    }
-
     pub(crate) fn error(
         &self,
         kind: ErrorKind,
@@ -298,10 +373,12 @@ impl Attempts {
 
     /// The error of a call that reached its deadline. It keeps the last cause.
     pub(crate) fn timeout_error(&self, leader: Option<Address>, now: BootInstant) -> Error {
-        let kind = match self.backoff {
-            _ if self.outcome_unknown => ErrorKind::UnknownOutcome,
-            Some(BackoffReason::Overloaded(_)) => ErrorKind::Exhausted,
-            _ => ErrorKind::Unavailable,
+        let kind = if self.outcome_unknown {
+            ErrorKind::UnknownOutcome
+        } else if self.was_overloaded || self.must_back_off() {
+            ErrorKind::Exhausted
+        } else {
+            ErrorKind::Unavailable
         };
         self.error(kind, leader, now)
     }

@@ -32,17 +32,25 @@ pub(crate) enum BackoffReason {
 }
 
 /// The delay after round `round`, which counts from 0. `fraction` is the jitter: 0 halves the delay, 1 keeps
-/// it.
+/// it. The delay that a server asks for is a minimum, so the jitter adds up to half of that.
 pub(crate) fn delay(reason: BackoffReason, round: u32, fraction: f64) -> Duration {
     let doubled = FIRST.saturating_mul(1_u32.checked_shl(round.min(20)).unwrap_or(u32::MAX));
-    let nominal = match reason {
-        BackoffReason::NoLeader => doubled.min(NO_LEADER_MAX),
-        BackoffReason::TlsRefused => doubled.min(OVERLOADED_MAX),
-        BackoffReason::Overloaded(hint) => doubled
-            .min(OVERLOADED_MAX)
-            .max(hint.unwrap_or_default().min(HINT_MAX)),
+    let (longest, hint) = match reason {
+        BackoffReason::NoLeader => (NO_LEADER_MAX, None),
+        BackoffReason::TlsRefused => (OVERLOADED_MAX, None),
+        BackoffReason::Overloaded(hint) => (OVERLOADED_MAX, hint),
     };
-    nominal.mul_f64(0.5 + fraction.clamp(0.0, 1.0) / 2.0)
+    let jitter = fraction.clamp(0.0, 1.0) / 2.0;
+    let hint = hint.unwrap_or_default().min(HINT_MAX).mul_f64(1.0 + jitter);
+    doubled
+        .min(longest)
+        .mul_f64(0.5 + jitter)
+        .max(hint.min(HINT_MAX))
+}
+
+/// The delay before a call looks again at an empty budget of retries.
+pub(crate) fn budget_delay(fraction: f64) -> Duration {
+    RETRY_DELAY.mul_f64(1.0 + fraction)
 }
 
 /// The additional delay of a watch after `failures` in a row: none during an election, and then up to a second. Unlike
@@ -88,7 +96,8 @@ mod tests {
     #[test]
     fn a_hint_lengthens_the_delay_up_to_a_limit() {
         let hint = |ms| BackoffReason::Overloaded(Some(Duration::from_millis(ms)));
-        assert_eq!(delay(hint(250), 0, 1.0), Duration::from_millis(250));
+        assert_eq!(delay(hint(250), 0, 0.0), Duration::from_millis(250));
+        assert_eq!(delay(hint(250), 0, 1.0), Duration::from_millis(375));
         assert_eq!(delay(hint(3_600_000), 0, 1.0), HINT_MAX);
     }
 }

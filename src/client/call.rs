@@ -1,25 +1,33 @@
 //! One call: sends the request, and retries where that is safe, until a response arrives or the timeout expires.
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::sync::SemaphorePermit;
 use tracing::warn;
 
 use super::address::Address;
 use super::attempts::{AttemptError, Attempts};
 use super::backoff;
 use super::clock::BootInstant;
-use super::error::Error;
+use super::error::{Cause, Error, NextStep};
 use super::members::{MEMBERS_INTERVAL, MEMBERS_INTERVAL_MIN};
 use super::method::Method;
 use super::pipeline::OperationError;
 use super::response;
+use super::router::Router;
 use super::shared::Shared;
+use super::slow_nodes::Pace;
 
 /// Two timers with the same duration that start together may fire this far apart.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
+
+/// An attempt that may wait in a queue counts against the limit at a slow node for this long. The client cannot tell
+/// whether it has reached the queue, or still waits for its turn at the node.
+const WAIT_COUNTED_FOR: Duration = Duration::from_millis(500);
 
 /// A response, and when the client sent the attempt that it belongs to.
 pub(crate) struct Answer<R> {
@@ -39,17 +47,28 @@ impl Shared {
         attempts: &mut Attempts,
         mut prepare: impl FnMut(BootInstant) -> M::Request + Send,
     ) -> Result<Answer<M::Response>, Error> {
+        let mut room = None;
         loop {
             self.verify(attempts).await?;
+            if attempts.needs_budget && attempts.is_new_work() {
+                // This and the wait for room are rare, and should not enlarge the future of each call.
+                Box::pin(self.take_retry(attempts)).await?;
+            }
             let sent = self.clock.now();
-            let timeout = attempts.next_timeout(self.options.attempt_timeout, sent);
-            if timeout.is_zero() || !attempts.has_time_for_attempt(sent) {
+            if attempts.remaining(sent).is_zero() || !attempts.has_time_for_attempt(sent) {
                 return Err(self.timeout_error(attempts));
             }
-            let Some(address) = self.next_node(attempts, sent) else {
+            let Some((address, pace)) = self.next_node(attempts, sent) else {
+                room = None;
                 self.back_off(attempts).await?;
                 continue;
             };
+            if pace.is_slow && room.is_none() {
+                room = Box::pin(self.wait_for_room(attempts, address)).await;
+                continue;
+            }
+            let timeout =
+                attempts.next_timeout_above(pace.timeout, self.options.attempt_timeout, sent);
             attempts.count += 1;
             if attempts.count > 1 {
                 self.resends.fetch_add(1, Ordering::Relaxed);
@@ -59,22 +78,29 @@ impl Shared {
             let response = tokio::select! {
                 biased;
                 response = self.send_once::<M>(&address, prepare(sent), timeout) => response,
-                never = self.follow_members_closely(), if may_wait => match never {},
+                never = self.while_waiting(&mut room), if may_wait => match never {},
             };
+            room = None;
             attempts.is_in_flight = false;
             match response {
                 Ok(response) => {
-                    self.record_response(&address, sent);
+                    let has_waited = may_wait && !M::is_immediate(&response);
+                    self.record_response::<M>(
+                        &address,
+                        sent,
+                        attempts.is_new_work() && !has_waited,
+                    );
                     return Ok(Answer { response, sent });
                 }
                 Err(error) => {
                     let now = self.clock.now();
                     attempts.record_duration(&error, now.since(sent), timeout);
                     attempts.record_wait(&error.cause, sent, now);
+                    attempts.record_cost(&error, now);
+                    self.record_failure(&address, &error, sent, now);
                     if let Some(kind) = attempts.record_failure(address, error) {
                         return Err(self.error(attempts, kind));
                     }
-                    self.refresh_members(MEMBERS_INTERVAL_MIN, now);
                 }
             }
             if attempts.must_back_off() {
@@ -83,8 +109,53 @@ impl Shared {
         }
     }
 
-    /// Sends `request` to one node, without retries, and waits until the deadline of `attempts`. If there is no answer
-    /// after `patience`, this calls `on_silence`, and other calls avoid the node.
+    /// Waits until the budget has a retry, or the call is due for its last attempt.
+    async fn take_retry(&self, attempts: &mut Attempts) -> Result<(), Error> {
+        loop {
+            let now = self.clock.now();
+            if attempts.remaining(now).is_zero() {
+                return Err(self.timeout_error(attempts));
+            }
+            if self.view().retry_budget.take(now) {
+                break;
+            }
+            let delay = backoff::budget_delay(self.rng.fraction());
+            let Some(pause) = attempts.budget_pause(delay, now) else {
+                break;
+            };
+            self.warn_if_due(attempts, now);
+            tokio::time::sleep(pause).await;
+        }
+        attempts.needs_budget = false;
+        Ok(())
+    }
+
+    /// Waits for room at the slow node `address`, for half of the call's remaining time. The call then lines up again.
+    /// Otherwise, each call in a long line would be sent just before its deadline, and the node would work in vain.
+    async fn wait_for_room(
+        &self,
+        attempts: &mut Attempts,
+        address: Address,
+    ) -> Option<SemaphorePermit<'_>> {
+        let waited = attempts.remaining(self.clock.now()) / 2;
+        let room = tokio::time::timeout(waited, self.slow_attempts.acquire()).await;
+        if room.is_err() && !attempts.has_cause() {
+            attempts.record_cause(Cause::NoAnswer { address, waited });
+        }
+        room.ok()?.ok()
+    }
+
+    /// Runs during an attempt that may wait in a queue.
+    async fn while_waiting(self: &Arc<Self>, room: &mut Option<SemaphorePermit<'_>>) -> Infallible {
+        if room.is_some() {
+            tokio::time::sleep(WAIT_COUNTED_FOR).await;
+            *room = None;
+        }
+        self.follow_members_closely().await
+    }
+
+    /// Sends a renewal to one node, without retries, and waits until the deadline of `attempts`. If there is no answer
+    /// after `patience`, this calls `on_silence`, and further renewals avoid the node.
     pub(crate) async fn call_once<M: Method>(
         self: &Arc<Self>,
         attempts: &mut Attempts,
@@ -94,7 +165,7 @@ impl Shared {
     ) -> Result<Answer<M::Response>, Error> {
         self.verify(attempts).await?;
         let sent = self.clock.now();
-        let Some(address) = self.next_node(attempts, sent) else {
+        let Some(address) = self.next_node_for_renewal(sent) else {
             return Err(self.timeout_error(attempts));
         };
         attempts.count += 1;
@@ -104,47 +175,109 @@ impl Shared {
             Ok(answer) => answer,
             Err(_) => {
                 let now = self.clock.now();
-                self.connections.retire_streams(&address);
+                self.connections.retire_stuck_streams(&address, patience);
                 let silence = self.timed_out(&address, patience, sent, now);
+                self.record_failed_renewal(&address, &silence, sent);
                 attempts.record_failure(address.clone(), silence);
-                self.refresh_members(MEMBERS_INTERVAL_MIN, now);
                 on_silence(self.timeout_error(attempts));
                 answer.await
             }
         };
         match answer {
             Ok(response) => {
-                self.record_response(&address, sent);
+                self.record_response::<M>(&address, sent, false);
                 Ok(Answer { response, sent })
             }
-            Err(error) => Err(match attempts.record_failure(address.clone(), error) {
-                Some(kind) => self.error(attempts, kind),
-                None => {
-                    self.refresh_members(MEMBERS_INTERVAL_MIN, self.clock.now());
-                    self.timeout_error(attempts)
-                }
-            }),
+            Err(error) => {
+                self.record_failed_renewal(&address, &error, sent);
+                Err(match attempts.record_failure(address.clone(), error) {
+                    Some(kind) => self.error(attempts, kind),
+                    None => self.timeout_error(attempts),
+                })
+            }
         }
     }
 
-    fn record_response(self: &Arc<Self>, address: &Address, sent: BootInstant) {
+    /// `is_timed` if the duration of the attempt shows how slow the node is.
+    fn record_response<M: Method>(
+        self: &Arc<Self>,
+        address: &Address,
+        sent: BootInstant,
+        is_timed: bool,
+    ) {
+        if M::NEEDS_LEADER {
+            let now = self.clock.now();
+            let took = is_timed.then(|| now.since(sent));
+            let mut view = self.view();
+            view.slow_nodes.record_completion(address, took, now);
+            view.retry_budget.refill();
+        }
         self.refresh_members(MEMBERS_INTERVAL, sent);
         if let Some(events) = &self.events {
             events.record_response(address, sent);
         }
     }
 
-    /// The node for the next attempt. After a delay because of overload, another node comes first if there is
-    /// one.
-    fn next_node(&self, attempts: &Attempts, now: BootInstant) -> Option<Address> {
+    /// Records a busy node, or reads the members if another node may help.
+    fn record_failure(
+        self: &Arc<Self>,
+        address: &Address,
+        error: &AttemptError,
+        sent: BootInstant,
+        now: BootInstant,
+    ) {
+        match error.next {
+            NextStep::Excused | NextStep::BackOff(_) => {
+                self.view()
+                    .slow_nodes
+                    .record_overload(address, now.since(sent), now);
+            }
+            NextStep::TryNextNode | NextStep::TrySameNode => {
+                self.refresh_members(MEMBERS_INTERVAL_MIN, now)
+            }
+            NextStep::Recalled | NextStep::Fail(_) => {}
+        }
+    }
+
+    fn record_failed_renewal(
+        self: &Arc<Self>,
+        address: &Address,
+        error: &AttemptError,
+        sent: BootInstant,
+    ) {
+        let now = self.clock.now();
+        self.record_failure(address, error, sent, now);
+        let slow_nodes = &mut self.view().slow_nodes;
+        match error.next {
+            NextStep::Excused => slow_nodes.record_late_renewal(address, now),
+            _ => slow_nodes.record_failed_renewal(address, now),
+        }
+    }
+
+    /// The node for the next attempt, and the pace there. After a follower has reported overload, another node comes first.
+    /// After the leader has, a follower could only forward the call to it.
+    fn next_node(&self, attempts: &mut Attempts, now: BootInstant) -> Option<(Address, Pace)> {
         let view = self.view();
-        let router = &view.router;
-        let other_node = attempts.overloaded_node.as_ref().and_then(|overloaded| {
-            let mut excluded = attempts.tried.clone();
-            excluded.push(overloaded.clone());
-            router.next(&excluded, now)
-        });
-        other_node.or_else(|| router.next(&attempts.tried, now))
+        let is_follower = |node: &&Address| view.router.leader() != Some(node);
+        let avoided = attempts.overloaded_node.as_ref().filter(is_follower);
+        let recalled_by = attempts.recalled_by.take();
+        let address =
+            recalled_by.or_else(|| next_avoiding(&view.router, &attempts.tried, avoided, now))?;
+        let pace = match attempts.is_new_work() {
+            true => view.slow_nodes.pace(&address, now),
+            false => Pace::default(),
+        };
+        Some((address, pace))
+    }
+
+    fn next_node_for_renewal(&self, now: BootInstant) -> Option<Address> {
+        let view = self.view();
+        next_avoiding(
+            &view.router,
+            &[],
+            view.slow_nodes.avoided_by_renewals(now),
+            now,
+        )
     }
 
     pub(crate) async fn send_once<M: Method>(
@@ -193,19 +326,33 @@ impl Shared {
         let (reason, round) = attempts.new_round();
         let delay = backoff::delay(reason, round, self.rng.fraction());
         let now = self.clock.now();
+        self.warn_if_due(attempts, now);
+        if attempts.remaining(now) <= delay || !attempts.has_time_for_attempt(now.plus(delay)) {
+            // The delay would use up the rest of the time, so the call fails now.
+            return Err(self.timeout_error(attempts));
+        }
+        tokio::time::sleep(delay).await;
+        Ok(())
+    }
+
+    fn warn_if_due(&self, attempts: &mut Attempts, now: BootInstant) {
         if attempts.is_warning_due(now, self.options.timeout) {
             let error = self.timeout_error(attempts);
             self.log.write(move || {
                 warn!(%error, "no node can process a call; retrying until its wait ends");
             });
         }
-        if attempts.remaining(now) <= delay || !attempts.has_time_for_attempt(now.plus(delay)) {
-            // The delay would use up the rest of the time, so the call fails now. The error needs the reason
-            // for the delay.
-            attempts.restore_backoff(reason);
-            return Err(self.timeout_error(attempts));
-        }
-        tokio::time::sleep(delay).await;
-        Ok(())
     }
+}
+
+/// The next node in a round that has already tried `tried`. It is `avoided` only if there is no other.
+fn next_avoiding(
+    router: &Router,
+    tried: &[Address],
+    avoided: Option<&Address>,
+    now: BootInstant,
+) -> Option<Address> {
+    let other = avoided
+        .and_then(|avoided| router.next(&[tried, std::slice::from_ref(avoided)].concat(), now));
+    other.or_else(|| router.next(tried, now))
 }

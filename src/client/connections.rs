@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fencepost_dial::Dialer;
+use fencepost_dial::{Dialer, SilenceLimit};
 use tokio::runtime::{self, Handle};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
@@ -22,11 +22,17 @@ use tonic::{Code, Status};
 /// The client pings a connection after this time without data.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The client closes a connection that does not answer a ping within this time, because it may be half open.
+/// The client closes a connection that receives nothing within this time after a ping, because it may be half open.
 /// The sum of both times is below the 2 s for which a waiter keeps its position in the queue. Pings are sent
 /// only while a stream is open, and an idle client closes its streams, so that proxies have no reason to
 /// complain.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time for the answer to the ping itself, while other data arrives.
+const PING_ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The longest time for a connection with its handshake, unless the options allow more.
+const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The client stays at an address of a name for at least this long. During an election, all nodes fail at once.
 const STAY_MIN: Duration = Duration::from_millis(100);
@@ -110,10 +116,19 @@ impl Connections {
         self.get(address).channel()
     }
 
-    /// Sends no more operations on the current streams to `address`, because a response is overdue.
-    pub(crate) fn retire_streams(&self, address: &Address) {
+    /// Sends no more operations on the current streams to `address`, because a response is overdue after `waited`. Streams
+    /// that complete calls stay in use.
+    pub(crate) fn retire_stuck_streams(&self, address: &Address, waited: Duration) {
         for connection in &self.pool(address).connections {
-            connection.retire_streams();
+            connection.retire_stuck_streams(waited);
+        }
+    }
+
+    /// Gives further handshakes with `address` the same share of `timeout` as they have of the usual timeout of an attempt.
+    pub(crate) fn fit_handshakes(&self, address: &Address, timeout: Duration) {
+        if let Some(dialer) = &self.pool(address).dialer {
+            let limit = HANDSHAKE_TIME_MAX.min(timeout / 4 * 3);
+            dialer.extend_handshakes(limit.saturating_sub(self.connect_timeout));
         }
     }
 
@@ -206,15 +221,22 @@ impl Connections {
     }
 
     fn connect(&self, address: &Address, moved_at: Option<BootInstant>) -> Arc<Pool> {
+        // Only the dialer can tell a silent connection from one whose ping waits behind requests.
+        let ping_timeout = match self.connector {
+            None => PING_ANSWER_TIMEOUT,
+            Some(_) => PING_TIMEOUT,
+        };
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .expect("an Address is the authority of a URI, checked when it was parsed")
             .tcp_nodelay(true)
             .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_TIMEOUT)
+            .keep_alive_timeout(ping_timeout)
             .keep_alive_while_idle(false)
             // Responses to cancelled calls must not close the connection for the others.
             .http2_max_local_error_reset_streams(None);
-        let dialer = Dialer::new(&endpoint, self.connect_timeout);
+        let silence_limit = SilenceLimit::new(PING_INTERVAL, PING_TIMEOUT);
+        let dialer =
+            Dialer::new(&endpoint, self.connect_timeout).with_silence_limit(silence_limit.clone());
         let connect = {
             let (tls, connector) = (self.tls.clone(), self.connector.clone());
             let (dialer, access_token) = (dialer.clone(), self.access_token.clone());
@@ -229,7 +251,12 @@ impl Connections {
         };
         let connection = |_| {
             let clock = Arc::clone(&self.clock);
-            Arc::new(Connection::new(connect.clone(), clock, self.uses_streams))
+            Arc::new(Connection::new(
+                connect.clone(),
+                clock,
+                silence_limit.clone(),
+                self.uses_streams,
+            ))
         };
         Arc::new(Pool {
             connections: (0..self.connections_per_node).map(connection).collect(),

@@ -184,14 +184,16 @@ impl Shared {
     }
 
     /// Sends a status request to all endpoints at once. Returns true if at least one belongs to a cluster, and
-    /// none to another one. Doubles `timeout_factor` after a timeout, because the node may only be slow.
+    /// none to another one. Doubles `timeout_factor` after a timeout, also that of a connection, because the node may
+    /// only be slow.
     async fn probe_all(
         self: &Arc<Self>,
         attempts: &mut Attempts,
         timeout_factor: &mut u32,
     ) -> Result<bool, Error> {
         let timeout = self.options.attempt_timeout.saturating_mul(*timeout_factor);
-        let timeout = attempts.next_timeout(timeout, self.clock.now());
+        let started = self.clock.now();
+        let timeout = attempts.next_timeout(timeout, started);
         let doubled_factor = TIMEOUT_FACTOR_MAX.min(*timeout_factor * 2);
         let mut probes = JoinSet::new();
         let configured = self.view().router.configured().to_vec();
@@ -218,6 +220,9 @@ impl Shared {
                 ProbeResult::Unknown => {}
             }
         }
+        if self.clock.now().since(started) >= self.options.connect_timeout {
+            *timeout_factor = doubled_factor;
+        }
         if is_denied {
             return Err(self.error(attempts, ErrorKind::Denied));
         }
@@ -237,8 +242,14 @@ impl Shared {
     /// Asks the node at `address` for its status, and learns the members of the cluster from it.
     async fn probe(self: &Arc<Self>, address: &Address, timeout: Duration) -> Probe {
         let request = StatusRequest {};
-        let status = self.send_once::<ShowStatus>(address, request, timeout);
-        let status = status.await?;
+        // Many clients may start together, and a handshake that is given up has cost the node as much as any other. Later, a
+        // waiter cannot afford a long one.
+        self.connections.fit_handshakes(address, timeout);
+        let status = self
+            .send_once::<ShowStatus>(address, request, timeout)
+            .await;
+        self.connections.fit_handshakes(address, Duration::ZERO);
+        let status = status?;
         self.learn_members(address, &status);
         Ok(status)
     }

@@ -374,6 +374,10 @@ pub(crate) enum NextStep {
     TryNextNode,
     /// Only a stream has failed, and the node may be healthy.
     TrySameNode,
+    /// The attempt has timed out at a node that completes other calls. Only new work stays there.
+    Excused,
+    /// A healthy node has ended a wait, to see whether this process still runs. Repeats it there at once.
+    Recalled,
     /// Backs off because the cluster is overloaded, for the delay that it asked for.
     BackOff(Option<Duration>),
 }
@@ -408,6 +412,11 @@ pub(crate) fn next_step(failure: &Failure) -> NextStep {
             NextStep::TryNextNode
         }
     }
+}
+
+/// Returns whether a node has recalled a waiting call. Nodes before 0.1.7 do not mark their recalls.
+pub(crate) fn is_recall(failure: &Failure) -> bool {
+    failure.reason == Reason::UnknownOutcome && failure.retry_after == Some(Duration::ZERO)
 }
 
 fn oldest_cursor(failure: &Failure) -> Option<Cursor> {

@@ -38,6 +38,10 @@ pub(crate) trait Method {
     const RETRY_POLICY: RetryPolicy;
     /// Callers do without this call on old nodes, so its lack is no reason to avoid a node.
     const IS_OPTIONAL: bool = false;
+    /// The call keeps or returns what the client has, so it is no [new work](super::slow_nodes).
+    const IS_URGENT: bool = false;
+    /// A response shows that the node reaches a leader that works.
+    const NEEDS_LEADER: bool = true;
 
     /// Sends `request` to `address` once, and waits for the response for at most `limit`.
     fn send(
@@ -48,11 +52,16 @@ pub(crate) trait Method {
     ) -> impl Future<Output = Result<Self::Response, OperationError>> + Send;
 
     fn header(response: &Self::Response) -> Option<&v1::ResponseHeader>;
+
+    /// Returns whether a request that could wait in a queue has certainly not done so.
+    fn is_immediate(_: &Self::Response) -> bool {
+        false
+    }
 }
 
 /// Methods that a [`Connection`](super::pipeline::Connection) can send on its stream.
 macro_rules! operations {
-    ($($name:ident = $variant:ident($request:ident) -> $response:ident, $policy:ident, $call:ident, $class:expr;)*) => {$(
+    ($($name:ident = $variant:ident($request:ident) -> $response:ident, $policy:ident, $call:ident, urgent = $urgent:literal, $class:expr $(, $is_immediate:path)?;)*) => {$(
         pub(crate) struct $name;
 
         impl Method for $name {
@@ -60,6 +69,7 @@ macro_rules! operations {
             type Response = v1::$response;
             const NAME: &'static str = stringify!($call);
             const RETRY_POLICY: RetryPolicy = RetryPolicy::$policy;
+            const IS_URGENT: bool = $urgent;
 
             async fn send(
                 connections: &Connections,
@@ -78,18 +88,26 @@ macro_rules! operations {
             fn header(response: &Self::Response) -> Option<&v1::ResponseHeader> {
                 response.header.as_ref()
             }
+
+            $(fn is_immediate(response: &Self::Response) -> bool {
+                $is_immediate(response)
+            })?
         }
     )*};
 }
 
+fn is_immediate_grant(response: &v1::AcquireResponse) -> bool {
+    matches!(&response.outcome, Some(v1::acquire_response::Outcome::Granted(grant)) if !grant.after_wait)
+}
+
 operations! {
-    Acquire = Acquire(AcquireRequest) -> AcquireResponse, Idempotent, acquire,
-        |request| if request.wait_ms == 0 { OperationClass::Request } else { OperationClass::Wait };
-    Renew = Renew(RenewRequest) -> RenewResponse, Idempotent, renew, |_| OperationClass::Renewal;
-    Release = Release(ReleaseRequest) -> ReleaseResponse, Idempotent, release, |_| OperationClass::Maintenance;
-    Withdraw = Withdraw(WithdrawRequest) -> WithdrawResponse, Idempotent, withdraw, |_| OperationClass::Maintenance;
-    Inspect = Inspect(InspectRequest) -> InspectResponse, ReadOnly, inspect, |_| OperationClass::Request;
-    List = List(ListRequest) -> ListResponse, ReadOnly, list, |_| OperationClass::Request;
+    Acquire = Acquire(AcquireRequest) -> AcquireResponse, Idempotent, acquire, urgent = false,
+        |request| if request.wait_ms == 0 { OperationClass::Request } else { OperationClass::Wait }, is_immediate_grant;
+    Renew = Renew(RenewRequest) -> RenewResponse, Idempotent, renew, urgent = true, |_| OperationClass::Renewal;
+    Release = Release(ReleaseRequest) -> ReleaseResponse, Idempotent, release, urgent = true, |_| OperationClass::Maintenance;
+    Withdraw = Withdraw(WithdrawRequest) -> WithdrawResponse, Idempotent, withdraw, urgent = true, |_| OperationClass::Maintenance;
+    Inspect = Inspect(InspectRequest) -> InspectResponse, ReadOnly, inspect, urgent = false, |_| OperationClass::Request;
+    List = List(ListRequest) -> ListResponse, ReadOnly, list, urgent = false, |_| OperationClass::Request;
 }
 
 /// A stream cannot carry it. It shares the limit of single acquires, so that a burst delays no renewal.
@@ -130,7 +148,7 @@ impl Method for ResumeTicket {
 
 /// Methods with their own RPC: those for operators, and those for guards, which hold no lease.
 macro_rules! calls {
-    ($client:ident, optional = $optional:literal: $($name:ident = $call:ident($request:ident) -> $response:ident, $policy:ident;)*) => {$(
+    ($client:ident, optional = $optional:literal, needs_leader = $needs_leader:literal: $($name:ident = $call:ident($request:ident) -> $response:ident, $policy:ident;)*) => {$(
         pub(crate) struct $name;
 
         impl Method for $name {
@@ -139,6 +157,7 @@ macro_rules! calls {
             const NAME: &'static str = stringify!($call);
             const RETRY_POLICY: RetryPolicy = RetryPolicy::$policy;
             const IS_OPTIONAL: bool = $optional;
+            const NEEDS_LEADER: bool = $needs_leader;
 
             async fn send(
                 connections: &Connections,
@@ -164,9 +183,13 @@ macro_rules! calls {
 }
 
 calls! {
-    ClusterClient, optional = false:
+    ClusterClient, optional = false, needs_leader = false:
     ShowStatus = status(StatusRequest) -> StatusResponse, ReadOnly;
     WhoAmI = who_am_i(WhoAmIRequest) -> WhoAmIResponse, ReadOnly;
+}
+
+calls! {
+    ClusterClient, optional = false, needs_leader = true:
     Revoke = revoke(RevokeRequest) -> RevokeResponse, Idempotent;
     RaiseFloor = raise_floor(RaiseFloorRequest) -> RaiseFloorResponse, Idempotent;
     AddNode = add_node(AddNodeRequest) -> AddNodeResponse, Never;
@@ -179,13 +202,13 @@ calls! {
 
 // Both are safe to repeat, but the leader may first wait for a silent node, for longer than an attempt takes.
 calls! {
-    MembershipClient, optional = false:
+    MembershipClient, optional = false, needs_leader = true:
     UpdateNode = update_node(UpdateNodeRequest) -> UpdateNodeResponse, Never;
     ReplaceNode = replace_node(ReplaceNodeRequest) -> ReplaceNodeResponse, Never;
 }
 
 calls! {
-    GuardClient, optional = false:
+    GuardClient, optional = false, needs_leader = true:
     Admit = admit(AdmitRequest) -> AdmitResponse, Idempotent;
     // If each token passes once, a second attempt would be refused because of the first.
     AdmitOnce = admit(AdmitRequest) -> AdmitResponse, Never;
@@ -194,7 +217,7 @@ calls! {
 }
 
 calls! {
-    LocksClient, optional = true:
+    LocksClient, optional = true, needs_leader = true:
     Describe = describe(DescribeRequest) -> DescribeResponse, ReadOnly;
     ListLocks = list_locks(ListLocksRequest) -> ListLocksResponse, ReadOnly;
     ListContended = list_contended(ListContendedRequest) -> ListContendedResponse, ReadOnly;
@@ -202,6 +225,6 @@ calls! {
 }
 
 calls! {
-    CallersClient, optional = true:
+    CallersClient, optional = true, needs_leader = true:
     ListCallers = list_callers(ListCallersRequest) -> ListCallersResponse, ReadOnly;
 }

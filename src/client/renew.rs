@@ -43,7 +43,7 @@ impl Client {
     }
 
     /// As [`renew`](Self::renew), but asks only one node, and waits for its answer for `timeout`. If there is none
-    /// after `patience`, this calls `on_silence`, and other calls avoid the node.
+    /// after `patience`, this calls `on_silence`, and further renewals avoid the node.
     pub(super) async fn renew_once(
         &self,
         renewals: &[Renewal],

@@ -9,11 +9,12 @@ use fencepost_proto::v1::ResponseHeader;
 use tonic::{Code, ConnectError, Status};
 
 use super::address::Address;
-use super::attempts::AttemptError;
+use super::attempts::{AttemptError, RECALL_AGE_MIN};
 use super::clock::BootInstant;
 use super::credentials::tls::tls_failure;
-use super::error::{Cause, ErrorKind, NextStep, is_outcome_unknown, next_step};
+use super::error::{Cause, ErrorKind, NextStep, is_outcome_unknown, is_recall, next_step};
 use super::known_cluster::{self, ClusterConflict, HeaderError};
+use super::pipeline::SILENT;
 use super::router::Router;
 use super::shared::{ClusterView, Shared};
 
@@ -113,6 +114,9 @@ impl Shared {
         now: BootInstant,
     ) -> AttemptError {
         let mut view = self.view();
+        if view.slow_nodes.is_excused(address, sent, now) {
+            return excused_timeout(address, waited);
+        }
         view.router.mark_unreachable(address, now);
         self.record_silence(&mut view.router, address, now);
         drop(view);
@@ -167,16 +171,22 @@ impl Shared {
         now: BootInstant,
     ) -> AttemptError {
         let mut view = self.view();
+        let is_excused = view.slow_nodes.is_excused(address, sent, now);
         if let Some(failure) = Failure::from_status(status) {
             view.router.mark_reachable(address);
-            if matches!(next_step(&failure), NextStep::TryNextNode) {
+            let mut error = node_error(&failure, address);
+            // No node recalls a young call. Repeating such a call at once could become a busy loop.
+            if is_recall(&failure) && now.since(sent) >= RECALL_AGE_MIN / 2 {
+                error.next = NextStep::Recalled;
+            } else if failure.deadline && is_excused {
+                error.next = NextStep::Excused;
+            } else if matches!(error.next, NextStep::TryNextNode) {
                 view.router.skip(address, now);
                 self.connections.leave(address, sent, now);
             }
             if let Some(leader) = &failure.leader {
                 view.router.learn_leader(leader, None, now);
             }
-            let mut error = node_error(&failure, address);
             // A wait or a watch can outlast the credentials with which it began.
             if matches!(error.next, NextStep::Fail(ErrorKind::Denied))
                 && self.connections.has_newer_credentials(sent)
@@ -184,6 +194,10 @@ impl Shared {
                 error.next = NextStep::TrySameNode;
             }
             return error;
+        }
+        // A stream may be stuck at a frozen node behind a load balancer, so its operations fail. Other calls stay.
+        if is_excused && status.message() == SILENT {
+            return excused_timeout(address, now.since(sent));
         }
         view.router.mark_unreachable(address, now);
         self.connections.leave(address, sent, now);
@@ -255,6 +269,15 @@ impl Shared {
         let is_http1 = root_cause(status).contains(HTTP1_AS_FRAME);
         let is_unimplemented = status.code() == Code::Unimplemented;
         !self.verified.load(Ordering::Acquire) && (is_not_grpc || is_http1 || is_unimplemented)
+    }
+}
+
+fn excused_timeout(address: &Address, waited: Duration) -> AttemptError {
+    let address = address.clone();
+    AttemptError {
+        cause: Cause::NoAnswer { address, waited },
+        outcome_unknown: true,
+        next: NextStep::Excused,
     }
 }
 

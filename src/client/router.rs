@@ -14,12 +14,12 @@ use std::time::Duration;
 
 /// How long a node that could not be reached comes last. Other nodes forward calls in the meantime. The time doubles
 /// with each further failure, because this client also follows hints to addresses that it may never reach.
-const UNREACHABLE_FOR: Duration = Duration::from_secs(2);
+pub(crate) const UNREACHABLE_FOR: Duration = Duration::from_secs(2);
 const UNREACHABLE_FOR_MAX: Duration = Duration::from_secs(32);
 
 /// The maximum number of unreachable nodes, of distrusted nodes and of members that the client remembers.
 /// Responses can name any number of addresses.
-const REMEMBERED_MAX: usize = 64;
+pub(crate) const REMEMBERED_MAX: usize = 64;
 
 /// One outdated endpoint is tried after this many failed rounds, if they take longer than an election. The rounds alone
 /// would not do: many concurrent calls complete them at once.

@@ -71,8 +71,11 @@ impl Options {
 
     /// The timeout of the first attempt of a call. The client then tries another node, and each further attempt
     /// may take twice as long as the one before. The default is 1 s, the minimum 1 ms. A member that is cut off
-    /// from the leader can delay a call by this time and no longer. Changes of the members or of the leader
+    /// from the leader can delay a call by this time. Changes of the members or of the leader
     /// get at least half of [`timeout`](Self::timeout) instead.
+    ///
+    /// While a node is slow but completes calls, new requests stay there, and their attempts get up to five times as long.
+    /// Renewals, releases and waiters do not.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout.max(TIMEOUT_MIN);

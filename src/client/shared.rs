@@ -17,9 +17,15 @@ use super::known_cluster::{ClusterConflict, KnownCluster};
 use super::log::Log;
 use super::members::{MemberLists, MemberReads};
 use super::method::Method;
+use super::retry_budget::RetryBudget;
 use super::rng::Rng;
 use super::router::Router;
 use super::settings::Options;
+use super::slow_nodes::SlowNodes;
+
+/// The maximum number of attempts of new work at a slow node, for each connection. A late node hardly reads a connection on
+/// which about 256 calls wait for their turn, and renewals would wait behind the others.
+const SLOW_ATTEMPTS_MAX: usize = 128;
 
 pub(crate) struct Shared {
     pub(crate) options: Options,
@@ -38,6 +44,8 @@ pub(crate) struct Shared {
     pub(crate) slot_callers: SlotCallers,
     /// Has a permit for each further semaphore that the client may watch.
     pub(crate) slot_watches: Semaphore,
+    /// Has a permit for each further attempt of new work at a slow node.
+    pub(crate) slow_attempts: Semaphore,
     pub(crate) log: Log,
     /// `None` without a listener.
     pub(crate) events: Option<Arc<EventQueue>>,
@@ -53,6 +61,8 @@ pub(crate) struct ClusterView {
     /// Set when the endpoints belong to different clusters.
     pub(crate) conflict: Option<ClusterConflict>,
     pub(crate) member_lists: MemberLists,
+    pub(crate) slow_nodes: SlowNodes,
+    pub(crate) retry_budget: RetryBudget,
 }
 
 impl Shared {
@@ -64,10 +74,12 @@ impl Shared {
         router: Router,
         events: Option<Arc<EventQueue>>,
     ) -> Self {
+        let slow_nodes = SlowNodes::new(options.attempt_timeout);
         Self {
             cleanup: Cleanup::new(options.timeout),
             slot_callers: SlotCallers::default(),
             slot_watches: Semaphore::new(SLOT_WATCHES_MAX),
+            slow_attempts: Semaphore::new(SLOW_ATTEMPTS_MAX * options.connections),
             log: Log::default(),
             options,
             clock,
@@ -85,6 +97,8 @@ impl Shared {
                 cluster: None,
                 conflict: None,
                 member_lists: MemberLists::default(),
+                slow_nodes,
+                retry_budget: RetryBudget::new(),
             }),
         }
     }
@@ -103,12 +117,14 @@ impl Shared {
 
     pub(crate) fn attempts_for<M: Method>(&self, timeout: Duration) -> Attempts {
         Attempts::new(M::NAME, M::RETRY_POLICY, self.clock.now(), timeout)
+            .with_new_work(!M::IS_URGENT)
     }
 
-    /// The attempts of an inner call that shares the deadline of `attempts`.
+    /// The attempts of an inner call that shares the deadline and the urgency of `attempts`.
     pub(crate) fn attempts_within<M: Method>(&self, attempts: &Attempts) -> Attempts {
         let now = self.clock.now();
         Attempts::new(M::NAME, M::RETRY_POLICY, now, attempts.remaining(now))
+            .with_new_work(attempts.is_new_work())
     }
 
     pub(crate) fn error(&self, attempts: &Attempts, kind: ErrorKind) -> Error {

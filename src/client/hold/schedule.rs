@@ -83,7 +83,7 @@ pub(super) struct RenewalBatch {
     leases: Vec<Arc<Lease>>,
     /// When the last lease of the batch is lost if no renewal succeeds.
     pub(super) lost_at: BootInstant,
-    /// If the node does not respond within this time, other calls avoid it.
+    /// If the node does not respond within this time, further renewals avoid it.
     pub(super) patience: Duration,
     /// The timeout of the call, which is never shorter than the time until `lost_at`.
     pub(super) timeout: Duration,

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use fencepost_dial::SilenceLimit;
 use fencepost_proto::failure::Failure;
 use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
@@ -13,6 +14,7 @@ use tokio::time::sleep;
 use crate::clock::{BootInstant, Clock};
 use crate::credentials::access_token::AuthorizedChannel;
 
+use super::completion::LastCompletion;
 use super::single_calls::{SingleCalls, Slot};
 use super::stream::{PendingOperation, Phase, PipelineStream};
 use super::{OperationClass, OperationError};
@@ -31,6 +33,7 @@ const RETIRED_MAX: usize = 8;
 pub(crate) struct Connection {
     channel: AuthorizedChannel,
     clock: Arc<dyn Clock>,
+    silence_limit: SilenceLimit,
     uses_streams: bool,
     streams: Mutex<Streams>,
     single_calls: SingleCalls,
@@ -64,13 +67,19 @@ impl Connection {
     pub(crate) fn new(
         connect: impl Fn() -> AuthorizedChannel + Send + Sync + 'static,
         clock: Arc<dyn Clock>,
+        silence_limit: SilenceLimit,
         uses_streams: bool,
     ) -> Self {
         let channel = connect();
         Self {
-            single_calls: SingleCalls::new(channel.clone(), Box::new(connect)),
+            single_calls: SingleCalls::new(
+                channel.clone(),
+                Box::new(connect),
+                LastCompletion::new(&clock),
+            ),
             channel,
             clock,
+            silence_limit,
             uses_streams,
             streams: Mutex::default(),
         }
@@ -96,6 +105,10 @@ impl Connection {
         operation: Operation,
         limit: Duration,
     ) -> Result<Answer, OperationError> {
+        if class != OperationClass::Request {
+            // A lease or a position in a queue may depend on replacing a half-open connection in time.
+            self.silence_limit.reset();
+        }
         let mut timeout = pin!(sleep(limit));
         let submitted = tokio::select! {
             biased;
@@ -109,7 +122,7 @@ impl Connection {
                 return tokio::select! {
                     biased;
                     answer = pending.answer() => answer,
-                    () = &mut timeout => Err(OperationError::TimedOut { sent: pending.cancel_after_timeout() }),
+                    () = &mut timeout => Err(OperationError::TimedOut { sent: pending.cancel_after_timeout(limit) }),
                 };
             }
         };
@@ -128,10 +141,10 @@ impl Connection {
         Err(error)
     }
 
-    /// Retires the streams, because a response is overdue.
-    pub(crate) fn retire_streams(&self) {
+    /// Retires the streams, because a response is overdue after `waited`, except those that complete calls.
+    pub(crate) fn retire_stuck_streams(&self, waited: Duration) {
         for stream in &self.streams().open {
-            stream.retire();
+            stream.retire_if_stuck(waited);
         }
     }
 
@@ -211,7 +224,7 @@ impl Connection {
             None => {
                 let is_known_to_work =
                     streams.pause.is_none() && streams.in_phase(Phase::Ready).next().is_some();
-                streams.add(self.channel.clone(), now, is_known_to_work)
+                streams.add(self.channel.clone(), &self.clock, now, is_known_to_work)
             }
         };
         let age = now.since(streams.opened_at.unwrap_or(now));
@@ -244,7 +257,7 @@ impl Connection {
         let now = self.clock.now();
         streams.remove_closed(now);
         if !is_opening && !streams.is_paused(now) {
-            streams.add(self.channel.clone(), now, false);
+            streams.add(self.channel.clone(), &self.clock, now, false);
         }
         old
     }
@@ -292,13 +305,14 @@ impl Streams {
     fn add(
         &mut self,
         channel: AuthorizedChannel,
+        clock: &Arc<dyn Clock>,
         now: BootInstant,
         is_known_to_work: bool,
     ) -> Arc<PipelineStream> {
         if let Some(oldest) = self.in_phase(Phase::Retired).rev().nth(RETIRED_MAX) {
             oldest.abort("the node has failed too often");
         }
-        let stream = PipelineStream::open(channel, is_known_to_work);
+        let stream = PipelineStream::open(channel, LastCompletion::new(clock), is_known_to_work);
         self.open.push(Arc::clone(&stream));
         self.opened_at = Some(now);
         stream

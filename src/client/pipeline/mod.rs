@@ -17,7 +17,8 @@
 //! hours.
 //!
 //! The wait for a slot is part of an attempt, because the slots belong to one node and the next may have room. After
-//! such a timeout, the client avoids the node only until its next response.
+//! such a timeout, the client avoids the node only until its next response. At a [slow node](super::slow_nodes), new work
+//! has a lower limit, for which it waits before its attempt.
 //!
 //! # Failures
 //!
@@ -25,7 +26,8 @@
 //! it yet; otherwise its outcome is unknown, whatever the status of the stream says. The caller then retries it.
 //!
 //! A load balancer keeps a stream at one node. So a stream is *retired* when its node is silent or unavailable: it takes
-//! no more operations, and ends with its last caller.
+//! no more operations, and ends with its last caller. A recall does not retire it, nor does a timeout while it completes
+//! other operations.
 //!
 //! A proxy that reloads sends GOAWAY, and waits for the end of its streams. tonic does not report this, so a stream is
 //! also replaced when it is 10 s old. Its successor then takes a new connection.
@@ -33,6 +35,7 @@
 //! HTTP/2 pings detect half-open connections, but a proxy may answer them for a dead node. So a stream also gets a
 //! probe when it is silent and no timeout would end that soon, as with waits. It is aborted if it stays silent.
 
+mod completion;
 mod connection;
 mod single_calls;
 mod stream;
@@ -41,15 +44,14 @@ pub(crate) use connection::Connection;
 
 use std::time::Duration;
 
-use fencepost_proto::v1::PipelineFailure;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// The silence before a probe, and the time for a response after it. As for the pings of HTTP/2, their sum is below the
 /// 2 s for which a waiter keeps its position.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-const SILENT: &str = "the node sent nothing for too long";
+pub(crate) const SILENT: &str = "the node sent nothing for too long";
 
 /// Operations that share a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,13 +91,5 @@ pub(crate) enum OperationError {
 impl OperationError {
     pub(crate) fn failed(status: Status) -> Self {
         Self::Failed { status, sent: true }
-    }
-}
-
-impl From<PipelineFailure> for OperationError {
-    fn from(failure: PipelineFailure) -> Self {
-        let code = Code::from_i32(failure.code);
-        let status = Status::with_details(code, failure.message, failure.details);
-        Self::failed(status)
     }
 }

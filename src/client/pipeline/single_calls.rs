@@ -18,6 +18,7 @@ use tonic::{Request, Status};
 
 use crate::credentials::access_token::AuthorizedChannel;
 
+use super::completion::LastCompletion;
 use super::{OperationClass, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
 
 /// The maximum number of calls of each class on the main connection.
@@ -46,6 +47,7 @@ pub(super) struct SingleCalls {
     maintenance_slots: Semaphore,
     wait_slots: Semaphore,
     connect: Connect,
+    last_completion: LastCompletion,
     /// Each is owned by its calls, and by the task that checks whether it has any.
     extra: Mutex<Vec<Weak<ProbedChannel>>>,
 }
@@ -54,12 +56,17 @@ pub(super) struct SingleCalls {
 pub(super) struct Slot<'a> {
     channel: Arc<ProbedChannel>,
     class: OperationClass,
+    last_completion: &'a LastCompletion,
     /// `None` on an extra connection.
     _permit: Option<SemaphorePermit<'a>>,
 }
 
 impl SingleCalls {
-    pub(super) fn new(channel: AuthorizedChannel, connect: Connect) -> Self {
+    pub(super) fn new(
+        channel: AuthorizedChannel,
+        connect: Connect,
+        last_completion: LastCompletion,
+    ) -> Self {
         Self {
             main: ProbedChannel::new(channel),
             request_slots: Semaphore::new(CALLS_MAX),
@@ -67,6 +74,7 @@ impl SingleCalls {
             maintenance_slots: Semaphore::new(CALLS_MAX),
             wait_slots: Semaphore::new(CALLS_MAX),
             connect,
+            last_completion,
             extra: Mutex::default(),
         }
     }
@@ -86,6 +94,7 @@ impl SingleCalls {
         Slot {
             channel,
             class,
+            last_completion: &self.last_completion,
             _permit: permit,
         }
     }
@@ -128,19 +137,23 @@ impl ProbedChannel {
         })
     }
 
-    /// Returns when a `Status` call has had no response in time.
-    async fn silence(&self) {
+    /// Returns when a `Status` call has had no response in time, and no call has completed lately.
+    async fn silence(&self, last_completion: &LastCompletion) {
         let probes = async {
             let mut limit = self.probe_timeout.lock().await;
             let mut client = ClusterClient::new(self.channel.clone());
+            sleep(PROBE_INTERVAL).await;
             loop {
-                sleep(PROBE_INTERVAL).await;
                 let mut probe = pin!(client.status(StatusRequest {}));
                 if timeout(PROBE_TIMEOUT, &mut probe).await.is_ok() {
                     *limit = PROBE_TIMEOUT;
                 } else if timeout(*limit - PROBE_TIMEOUT, probe).await.is_err() {
+                    if last_completion.excuses(*limit) {
+                        continue;
+                    }
                     break;
                 }
+                sleep(PROBE_INTERVAL).await;
             }
             *limit = PROBE_TIMEOUT_MAX.min(*limit * 2);
             self.probe_failed.notify_waiters();
@@ -162,8 +175,8 @@ impl Slot<'_> {
     ) -> Result<Answer, Status> {
         tokio::select! {
             biased;
-            answer = send(self.channel.channel.clone(), operation, limit) => answer,
-            () = self.channel.silence(), if self.class == OperationClass::Wait => Err(Status::unavailable(SILENT)),
+            answer = send(self.channel.channel.clone(), operation, limit) => answer.inspect(|_| self.last_completion.record()),
+            () = self.channel.silence(self.last_completion), if self.class == OperationClass::Wait => Err(Status::unavailable(SILENT)),
         }
     }
 }

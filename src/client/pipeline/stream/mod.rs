@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use fencepost_proto::failure::Failure;
 use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
 use fencepost_proto::v1::{PipelineRequest, PipelineResponse};
@@ -19,6 +20,9 @@ use tokio::task::AbortHandle;
 use tokio_stream::Stream;
 use tonic::{Code, Status};
 
+use crate::error::is_recall;
+
+use super::completion::LastCompletion;
 use super::{OperationClass, OperationError};
 
 /// The maximum number of operations of each class in flight on one stream. A node accepts twice as many, so
@@ -39,6 +43,7 @@ pub(super) struct PipelineStream {
     /// Is notified when a new stream enters another phase.
     phase_changed: Notify,
     is_old: AtomicBool,
+    last_completion: LastCompletion,
     task: OnceLock<AbortHandle>,
 }
 
@@ -106,7 +111,7 @@ impl InFlight {
 }
 
 impl PipelineStream {
-    fn new(phase: Phase) -> Arc<Self> {
+    fn new(phase: Phase, last_completion: LastCompletion) -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::new(StreamState {
                 phase,
@@ -117,6 +122,7 @@ impl PipelineStream {
             maintenance_slots: Semaphore::new(MAINTENANCE_MAX),
             phase_changed: Notify::new(),
             is_old: AtomicBool::new(false),
+            last_completion,
             task: OnceLock::new(),
         })
     }
@@ -191,13 +197,25 @@ impl PipelineStream {
         let reply = match response.answer {
             Some(Answer::Failure(failure)) => {
                 let code = Code::from_i32(failure.code);
+                let status = Status::with_details(code, failure.message, failure.details);
                 // Before the caller learns of it, so that its retry takes another way.
-                if matches!(code, Code::Unavailable | Code::DeadlineExceeded) {
-                    self.retire();
+                match code {
+                    Code::Unavailable
+                        if !Failure::from_status(&status)
+                            .as_ref()
+                            .is_some_and(is_recall) =>
+                    {
+                        self.retire()
+                    }
+                    Code::DeadlineExceeded => self.retire_if_stuck(Duration::MAX),
+                    _ => {}
                 }
-                Err(failure.into())
+                Err(OperationError::failed(status))
             }
-            Some(answer) => Ok(answer),
+            Some(answer) => {
+                self.last_completion.record();
+                Ok(answer)
+            }
             None => Err(OperationError::failed(Status::internal(
                 "the response contains no answer",
             ))),
@@ -282,12 +300,12 @@ impl PendingOperation {
         reply.map_err(|_| lost()).flatten()
     }
 
-    /// Cancels the operation because its timeout expired, and retires the stream. Returns whether the request may have
-    /// been sent.
-    pub(super) fn cancel_after_timeout(&mut self) -> bool {
+    /// Cancels the operation because its timeout `limit` expired, and retires a stuck stream. Returns whether the request
+    /// may have been sent.
+    pub(super) fn cancel_after_timeout(&mut self, limit: Duration) -> bool {
         let sent = self.stream.cancel(self.id);
         self.id = 0;
-        self.stream.retire();
+        self.stream.retire_if_stuck(limit);
         sent
     }
 }
@@ -338,13 +356,15 @@ impl Stream for RequestStream {
 mod tests {
     use super::phases::IDLE_TIMEOUT;
     use super::*;
+    use crate::clock::{BootClock, Clock};
     use crate::pipeline::SILENT;
     use fencepost_proto::v1::{InspectRequest, InspectResponse};
     use tokio::time::timeout;
 
     /// A stream without a connection.
     fn stream() -> Arc<PipelineStream> {
-        PipelineStream::new(Phase::Ready)
+        let clock: Arc<dyn Clock> = Arc::new(BootClock);
+        PipelineStream::new(Phase::Ready, LastCompletion::new(&clock))
     }
 
     async fn submit(stream: &Arc<PipelineStream>, class: OperationClass) -> PendingOperation {
@@ -426,7 +446,7 @@ mod tests {
         let mut wait = submit(&stream, OperationClass::Wait).await;
         let mut request = submit(&stream, OperationClass::Request).await;
         assert_eq!(taken(&stream), [1, 2]);
-        assert!(request.cancel_after_timeout());
+        assert!(request.cancel_after_timeout(Duration::from_secs(1)));
         assert_eq!(stream.phase(), Phase::Retired);
         respond(&stream, 1);
         assert!(wait.answer().await.is_ok());

@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Status, Streaming};
 
 use crate::credentials::access_token::AuthorizedChannel;
+use crate::pipeline::completion::LastCompletion;
 use crate::pipeline::{OperationError, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
 use crate::response::{is_connect_error, is_end_of_call};
 
@@ -59,12 +60,14 @@ impl PipelineStream {
     /// Opens a stream over `channel`. If streams are known to work there, it is ready before its probe has a response.
     pub(in crate::pipeline) fn open(
         channel: AuthorizedChannel,
+        last_completion: LastCompletion,
         is_known_to_work: bool,
     ) -> Arc<Self> {
-        let stream = Self::new(match is_known_to_work {
+        let phase = match is_known_to_work {
             true => Phase::Ready,
             false => Phase::Connecting,
-        });
+        };
+        let stream = Self::new(phase, last_completion);
         stream.state().push(None, OPEN_TIMEOUT);
         let task = tokio::spawn(run(channel, CloseOnDrop(Arc::clone(&stream))));
         // This is the only place that sets the cell.
@@ -126,6 +129,13 @@ impl PipelineStream {
             wake(state);
         }
         is_needed
+    }
+
+    /// Retires the stream because of a timeout after `waited`, unless that is excused.
+    pub(in crate::pipeline) fn retire_if_stuck(&self, waited: Duration) {
+        if !self.last_completion.excuses(waited) {
+            self.retire();
+        }
     }
 
     /// Lets a ready stream take no more operations.
