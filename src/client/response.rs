@@ -163,6 +163,38 @@ impl Shared {
         error
     }
 
+    /// Reads a failure that a node has reported.
+    fn read_failure(
+        &self,
+        failure: &Failure,
+        address: &Address,
+        sent: BootInstant,
+        now: BootInstant,
+    ) -> AttemptError {
+        let mut view = self.view();
+        view.router.mark_reachable(address);
+        let mut error = node_error(failure, address);
+        // No node recalls a young call. Repeating such a call at once could become a busy loop.
+        if is_recall(failure) && now.since(sent) >= RECALL_AGE_MIN / 2 {
+            error.next = NextStep::Recalled;
+        } else if failure.deadline && view.slow_nodes.is_excused(address, sent, now) {
+            error.next = NextStep::Excused;
+        } else if matches!(error.next, NextStep::TryNextNode) {
+            view.router.skip(address, now);
+            self.connections.leave(address, sent, now);
+        }
+        if let Some(leader) = &failure.leader {
+            view.router.learn_leader(leader, None, now);
+        }
+        // A wait or a watch can outlast the credentials with which it began.
+        if matches!(error.next, NextStep::Fail(ErrorKind::Denied))
+            && self.connections.has_newer_credentials(sent)
+        {
+            error.next = NextStep::TrySameNode;
+        }
+        error
+    }
+
     fn read_status(
         &self,
         status: &Status,
@@ -170,33 +202,12 @@ impl Shared {
         sent: BootInstant,
         now: BootInstant,
     ) -> AttemptError {
-        let mut view = self.view();
-        let is_excused = view.slow_nodes.is_excused(address, sent, now);
         if let Some(failure) = Failure::from_status(status) {
-            view.router.mark_reachable(address);
-            let mut error = node_error(&failure, address);
-            // No node recalls a young call. Repeating such a call at once could become a busy loop.
-            if is_recall(&failure) && now.since(sent) >= RECALL_AGE_MIN / 2 {
-                error.next = NextStep::Recalled;
-            } else if failure.deadline && is_excused {
-                error.next = NextStep::Excused;
-            } else if matches!(error.next, NextStep::TryNextNode) {
-                view.router.skip(address, now);
-                self.connections.leave(address, sent, now);
-            }
-            if let Some(leader) = &failure.leader {
-                view.router.learn_leader(leader, None, now);
-            }
-            // A wait or a watch can outlast the credentials with which it began.
-            if matches!(error.next, NextStep::Fail(ErrorKind::Denied))
-                && self.connections.has_newer_credentials(sent)
-            {
-                error.next = NextStep::TrySameNode;
-            }
-            return error;
+            return self.read_failure(&failure, address, sent, now);
         }
+        let mut view = self.view();
         // A stream may be stuck at a frozen node behind a load balancer, so its operations fail. Other calls stay.
-        if is_excused && status.message() == SILENT {
+        if status.message() == SILENT && view.slow_nodes.is_excused(address, sent, now) {
             return excused_timeout(address, now.since(sent));
         }
         view.router.mark_unreachable(address, now);
