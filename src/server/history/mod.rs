@@ -5,9 +5,13 @@
 //! The history is not stored on disk: after a restart the replayed log fills it again. A snapshot
 //! restarts it, because what the snapshot skipped is unknown here.
 //!
+//! A watch that has read everything [sleeps](idle_watches) until an entry concerns it.
+//!
 //! Most events are renewals, and few watches want them. They have a separate ring, so that they never
 //! displace the other events.
 
+mod filter;
+mod idle_watches;
 mod past_grants;
 mod ring;
 mod status;
@@ -18,6 +22,7 @@ mod watch_limit;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fencepost_issuer::{Command, Event, Replica};
+use idle_watches::IdleWatches;
 use ring::EventRing;
 use tokio::sync::{Notify, watch};
 
@@ -27,6 +32,7 @@ use crate::{
 };
 
 pub use fencepost_issuer::LogId;
+pub(crate) use filter::{Filter, NameFilter};
 pub(crate) use past_grants::{GrantSearch, GrantStart, PastGrant};
 pub use ring::EntryEvents;
 pub use status::{HistoryStatus, WatchEndReason, run};
@@ -74,6 +80,8 @@ pub struct History {
     /// wait for that.
     entries_applied: Notify,
     status: watch::Sender<HistoryStatus>,
+    /// A part of the status, for watches. They must not wake for each entry.
+    end_reason: watch::Sender<Option<WatchEndReason>>,
     watch_limit: watch_limit::WatchLimit,
 }
 
@@ -82,6 +90,7 @@ struct HistoryState {
     changes: EventRing,
     renewals: EventRing,
     applied: u64,
+    idle: IdleWatches,
     /// A snapshot was installed, and no command with a time has followed yet.
     is_after_snapshot: bool,
 }
@@ -96,10 +105,12 @@ impl History {
                 changes: EventRing::new(bytes_max - renewals),
                 renewals: EventRing::new(renewals),
                 applied: 0,
+                idle: IdleWatches::default(),
                 is_after_snapshot: false,
             }),
             entries_applied: Notify::new(),
             status: watch::Sender::default(),
+            end_reason: watch::Sender::default(),
             watch_limit: watch_limit::WatchLimit::new(watchers_max),
         }
     }
@@ -204,13 +215,13 @@ fn merge(state: &HistoryState, after: u64, max: usize) -> Vec<Arc<EntryEvents>> 
 impl AppliedSink for History {
     fn on_applied(&self, records: &[Arc<AppliedRecord>]) {
         let Some(last) = records.last() else { return };
-        // Built before the lock is taken, so that readers wait only while a few pointers move.
+        // Built before the lock is taken, so that readers wait only briefly.
         let entries: Vec<_> = records
             .iter()
             .filter_map(|record| entry_events(record))
             .map(Arc::new)
             .collect();
-        {
+        let concerns_watches = {
             let mut state = self.state();
             if state.is_after_snapshot
                 && let Some(at_ms) = records.iter().find_map(|record| proposed_at_ms(record))
@@ -220,6 +231,7 @@ impl AppliedSink for History {
                 state.is_after_snapshot = false;
             }
             for entry in entries {
+                state.idle.match_entry(&entry);
                 let renewed = |event: &Event| matches!(event, Event::Renewed { .. });
                 if entry.events.iter().all(renewed) {
                     state.renewals.push(entry);
@@ -228,8 +240,9 @@ impl AppliedSink for History {
                 }
             }
             state.applied = last.at.index;
-        }
-        if self.status.receiver_count() > 0 {
+            state.idle.has_due()
+        };
+        if concerns_watches || self.status.receiver_count() > 0 {
             self.entries_applied.notify_one();
         }
     }
@@ -237,6 +250,8 @@ impl AppliedSink for History {
     fn on_snapshot(&self, at: LogId, _: &Replica) {
         {
             let mut state = self.state();
+            let applied = state.applied;
+            state.idle.match_all(applied);
             state.changes.restart(at.index);
             state.changes.set_oldest_ms(clock::wall_ms());
             state.is_after_snapshot = true;

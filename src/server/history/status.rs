@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::MissedTickBehavior;
+use tokio::{sync::watch, time::MissedTickBehavior};
 
 use super::History;
 use crate::{
@@ -41,10 +41,18 @@ impl History {
         self.update(|status| status.end_reason = Some(WatchEndReason::Stopping));
     }
 
+    /// Subscribes to the reason why all watches end.
+    pub(crate) fn end_reason(&self) -> watch::Receiver<Option<WatchEndReason>> {
+        self.end_reason.subscribe()
+    }
+
     fn update(&self, change: impl FnOnce(&mut HistoryStatus)) {
         self.status.send_if_modified(|status| {
             let before = *status;
             change(status);
+            if status.end_reason != before.end_reason {
+                self.end_reason.send_replace(status.end_reason);
+            }
             *status != before
         });
     }
@@ -68,13 +76,16 @@ impl History {
     }
 }
 
-/// Keeps the status up to date for as long as the node runs.
+/// Keeps the status up to date and wakes the watches, for as long as the node runs.
 pub async fn run(history: Arc<History>, raft: RaftNode) {
     let mut contact_check = tokio::time::interval(CONTACT_CHECK_INTERVAL);
     contact_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = history.entries_applied.notified() => history.advance(),
+            () = history.entries_applied.notified() => {
+                history.advance();
+                history.wake_watches();
+            }
             _ = contact_check.tick() => history.set_contact(raft.recent_contact(clock::now())),
         }
     }

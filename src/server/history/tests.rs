@@ -6,8 +6,9 @@ use fencepost_core::{
     token::{Token, TokenValue},
 };
 use fencepost_issuer::{Outcome, Release, ReleaseOutcome, Renew};
+use futures_util::FutureExt;
 
-use super::*;
+use super::{idle_watches::IdleWatch, *};
 
 const MIB: usize = 1 << 20;
 
@@ -281,4 +282,96 @@ fn after_a_snapshot_the_history_is_complete_since_the_next_command() {
         (grant.start, grant.ended_at_ms),
         (GrantStart::Before(5_000), 9_000)
     );
+}
+
+fn filter(name: &str, is_prefix: bool, renewals: bool) -> Filter {
+    let name = match is_prefix {
+        true => NameFilter::Prefix(name.to_owned()),
+        false => NameFilter::Exact(ResourceName::new(name).unwrap()),
+    };
+    Filter { name, renewals }
+}
+
+fn is_woken(history: &History, watch: &IdleWatch) -> bool {
+    history.wake_watches();
+    watch.woken().now_or_never().is_some()
+}
+
+#[test]
+fn an_entry_wakes_exactly_the_watches_that_it_concerns() {
+    let names = [
+        "q", "r", "r-", "r-1", "r-10", "r-11", "r-12", "r-2", "r-21", "s",
+    ];
+    let mut filters = vec![filter("", true, false), filter("", true, true)];
+    for name in names {
+        let kinds = [(false, false), (false, true), (true, false), (true, true)];
+        filters.extend(kinds.map(|(is_prefix, renewals)| filter(name, is_prefix, renewals)));
+    }
+    let changes = [1, 2, 3, 12, 13, 121].map(change);
+    for record in changes.into_iter().chain([renewals(1, 2), no_change(1)]) {
+        let history = Arc::new(History::new(MIB, 1));
+        let idle = |filter| history.idle_watch(filter, 0).unwrap();
+        let watches: Vec<_> = filters.iter().map(idle).collect();
+        history.on_applied(std::slice::from_ref(&record));
+        let events = entry_events(&record)
+            .map(|entry| entry.events)
+            .unwrap_or_default();
+        for (filter, watch) in filters.iter().zip(&watches) {
+            let matches = events.iter().any(|event| filter.matches(event));
+            assert_eq!(is_woken(&history, watch), matches, "{filter:?}, {events:?}");
+            assert_eq!(watch.skip_to(), record.at.index - u64::from(matches));
+        }
+    }
+}
+
+#[test]
+fn an_idle_watch_continues_before_its_first_event_even_if_its_cursor_is_lost() {
+    let history = Arc::new(History::new(MIB, 1));
+    let filter = filter("r-20000", true, false);
+    let watch = history.idle_watch(&filter, 0).unwrap();
+    history.on_applied(&(1..20_000).map(change).collect::<Vec<_>>());
+    assert!(history.read(0, false, 1).is_err());
+    assert!(!is_woken(&history, &watch));
+    history.on_applied(&[change(20_000), change(200_000)]);
+    assert!(is_woken(&history, &watch));
+    assert_eq!(all(&history, watch.skip_to(), false, 9), [20_000, 200_000]);
+}
+
+#[test]
+fn a_watch_with_unread_entries_cannot_become_idle() {
+    let history = Arc::new(History::new(MIB, 1));
+    history.on_applied(&[change(1)]);
+    assert!(history.idle_watch(&filter("", true, false), 0).is_none());
+}
+
+#[test]
+fn an_idle_watch_does_not_skip_a_snapshot() {
+    let history = Arc::new(History::new(MIB, 1));
+    let watch = history.idle_watch(&filter("q", false, false), 0).unwrap();
+    history.on_applied(&[change(1)]);
+    let machine = fencepost_issuer::Machine::new(
+        fencepost_core::resource::IssuerName::new("test").unwrap(),
+        fencepost_core::grant::ClusterId::new(1),
+    );
+    history.on_snapshot(LogId::new(2, 9), &Replica::new(machine, clock::now()));
+    assert!(is_woken(&history, &watch));
+    assert_eq!(watch.skip_to(), 1);
+}
+
+#[test]
+fn a_watch_that_leaves_disturbs_no_other_and_leaves_nothing_behind() {
+    let history = Arc::new(History::new(MIB, 1));
+    let idle = |cursor| {
+        history
+            .idle_watch(&filter("r", true, false), cursor)
+            .unwrap()
+    };
+    let woken = idle(0);
+    history.on_applied(&[change(1)]);
+    let (leaving, staying) = (idle(1), idle(1));
+    drop((woken, leaving));
+    history.on_applied(&[change(2)]);
+    assert!(is_woken(&history, &staying));
+    drop(idle(2));
+    assert!(history.state().idle.is_empty());
 }

@@ -43,7 +43,7 @@ impl Backend {
         // The periodic check may be outdated on a node that has just found its leader.
         self.history
             .set_contact(self.node.raft().recent_contact(received_at));
-        if let Some(end_reason) = self.history.status().borrow().end_reason {
+        if let Some(end_reason) = *self.history.end_reason().borrow() {
             return Err(failed(watches_ended(end_reason)));
         }
         let after = match &validated.after {

@@ -5,15 +5,16 @@ use std::time::Duration;
 use fencepost_core::{
     grant::ClusterId,
     limits::{WATCH_PROGRESS_MS_DEFAULT, WATCH_PROGRESS_MS_MAX, WATCH_PROGRESS_MS_MIN},
-    resource::ResourceName,
 };
-use fencepost_issuer::Event;
 use fencepost_proto::{
     failure::Failure,
     v1::{self, watch_request::What},
 };
 
-use crate::api::base::validate;
+use crate::{
+    api::base::validate,
+    history::{Filter, NameFilter},
+};
 
 #[derive(Debug)]
 pub(super) struct ValidatedWatch {
@@ -27,31 +28,6 @@ pub(super) struct ValidatedWatch {
 pub(super) struct Cursor {
     pub(super) cluster: ClusterId,
     pub(super) index: u64,
-}
-
-#[derive(Debug)]
-pub(super) struct Filter {
-    name: NameFilter,
-    pub(super) renewals: bool,
-}
-
-#[derive(Debug)]
-enum NameFilter {
-    Exact(ResourceName),
-    Prefix(String),
-}
-
-impl Filter {
-    pub(super) fn matches(&self, event: &Event) -> bool {
-        let Some(resource) = event.resource() else {
-            return false;
-        };
-        let name_matches = match &self.name {
-            NameFilter::Exact(name) => name == resource,
-            NameFilter::Prefix(prefix) => resource.as_str().starts_with(prefix.as_str()),
-        };
-        name_matches && (self.renewals || !matches!(event, Event::Renewed { .. }))
-    }
 }
 
 pub(super) fn watch(request: &v1::WatchRequest) -> Result<ValidatedWatch, Failure> {
@@ -99,6 +75,9 @@ fn progress(ms: u32) -> Result<Duration, Failure> {
 
 #[cfg(test)]
 mod tests {
+    use fencepost_core::resource::ResourceName;
+    use fencepost_issuer::Event;
+
     use super::*;
 
     fn request(what: Option<What>) -> v1::WatchRequest {

@@ -18,14 +18,12 @@ use crate::{
         methods::Backend,
     },
     clock,
-    history::{EntryEvents, History, HistoryStatus, TooManyWatches, WatchEndReason, WatchPermit},
+    history::{EntryEvents, Filter, History, TooManyWatches, WatchEndReason, WatchPermit},
     raft::Leadership,
     telemetry::Metrics,
 };
 
-use super::{
-    ValidatedWatch, event, history_lost, too_many_watches, validate::Filter, watches_ended,
-};
+use super::{ValidatedWatch, event, history_lost, too_many_watches, watches_ended};
 
 /// How long a node that is behind the cursor of a watch may take to reach it.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,7 +52,7 @@ pub(in crate::api) struct Watcher {
     progress_timer: Pin<Box<Sleep>>,
     /// By then this node must have applied the entry at the cursor.
     catch_up_deadline: Instant,
-    status: Receiver<HistoryStatus>,
+    end_reason: Receiver<Option<WatchEndReason>>,
     permit: WatchPermit,
 }
 
@@ -71,7 +69,7 @@ impl Watcher {
             metrics: Arc::clone(backend.node.metrics()),
             leadership: backend.node.leadership().clone(),
             header: backend.node.header(after),
-            status: backend.history.status(),
+            end_reason: backend.history.end_reason(),
             filter: validated.filter,
             cursor: after,
             has_started: false,
@@ -105,11 +103,9 @@ impl Watcher {
             self.has_started = true;
             return Ok(self.response(Vec::new()));
         }
+        let mut must_have_caught_up = false;
         loop {
-            // Read the status before the history, so that an entry applied in between wakes this watch
-            // again.
-            let status = *self.status.borrow_and_update();
-            if let Some(end_reason) = status.end_reason {
+            if let Some(end_reason) = *self.end_reason.borrow_and_update() {
                 return Err(watches_ended(end_reason));
             }
             let behind = match self.read_history()? {
@@ -120,16 +116,28 @@ impl Watcher {
                 }
                 HistoryScan::End { applied } => applied < self.cursor,
             };
+            if behind && must_have_caught_up {
+                return Err(node_behind());
+            }
+            let Some(idle) = self.history.idle_watch(&self.filter, self.cursor) else {
+                continue;
+            };
+            let mut is_progress_due = false;
             tokio::select! {
-                changed = self.status.changed() => if changed.is_err() {
+                () = idle.woken() => {}
+                changed = self.end_reason.changed() => if changed.is_err() {
                     return Err(watches_ended(WatchEndReason::Stopping));
                 },
-                () = self.progress_timer.as_mut() => return Ok(self.response(Vec::new())),
-                () = sleep_until(self.catch_up_deadline), if behind => return Err(node_behind()),
+                () = self.progress_timer.as_mut() => is_progress_due = true,
+                () = sleep_until(self.catch_up_deadline), if behind => must_have_caught_up = true,
                 () = self.permit.evicted() => {
                     let max = usize::try_from(self.history.stats().watchers_max).unwrap_or(usize::MAX);
                     return Err(too_many_watches(TooManyWatches { max }));
                 }
+            }
+            self.cursor = self.cursor.max(idle.skip_to());
+            if is_progress_due {
+                return Ok(self.response(Vec::new()));
             }
         }
     }
