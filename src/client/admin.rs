@@ -79,6 +79,14 @@ impl Client {
             .await
     }
 
+    /// For the command line, which shows the warnings of each node.
+    #[doc(hidden)]
+    pub async fn warnings_of(&self, address: &Address) -> Result<Vec<String>, Error> {
+        let decode = |status: v1::StatusResponse| Ok(status.warnings);
+        self.call_node::<ShowStatus, _>(address, v1::StatusRequest {}, decode)
+            .await
+    }
+
     /// Makes one attempt at one node.
     async fn call_node<M: Method, T>(
         &self,

@@ -65,7 +65,7 @@ fn shift_for_test(now: SystemTime) -> SystemTime {
     }
 }
 
-/// Detects that the process was suspended, because its regular tick is late.
+/// Detects that the process was suspended or short of CPU time, because its regular tick is late.
 ///
 /// After such a gap, everything that the process knew about other nodes may be outdated.
 #[derive(Debug)]

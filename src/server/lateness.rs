@@ -7,7 +7,7 @@ use std::{
     convert::Infallible,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -26,6 +26,10 @@ const DELAY_NORMAL: Duration = Duration::from_millis(2);
 /// How long a node counts as late. Backpressure removes the delay, and would otherwise end at once.
 const LATE_FOR: Duration = Duration::from_secs(1);
 
+/// The remedy for a node that is short of CPU time.
+pub(crate) const CPU_ADVICE: &str = "give it more CPU time, at least a quarter of a core and no CPU limit, or reduce its load. \
+     With less than a quarter of a core, start all nodes with --heartbeat 200ms --election-min 1s --election-max 2s";
+
 /// How late one node runs. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Lateness(Arc<Times>);
@@ -38,6 +42,7 @@ struct Times {
     overdue_at: AtomicU64,
     late_until: AtomicU64,
     total: AtomicU64,
+    is_short_of_cpu: AtomicBool,
 }
 
 impl Lateness {
@@ -47,6 +52,7 @@ impl Lateness {
             overdue_at: AtomicU64::new(u64::MAX),
             late_until: AtomicU64::new(0),
             total: AtomicU64::new(0),
+            is_short_of_cpu: AtomicBool::new(false),
         }))
     }
 
@@ -90,6 +96,15 @@ impl Lateness {
     /// The sum of all delays. Its rate is the share of the time in which a task that was due could not run.
     pub(crate) fn total(&self) -> Duration {
         Duration::from_micros(self.0.total.load(Ordering::Relaxed))
+    }
+
+    /// Whether the node has been late for most of several recent seconds. `node::cpu_warnings` decides that.
+    pub(crate) fn is_short_of_cpu(&self) -> bool {
+        self.0.is_short_of_cpu.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_short_of_cpu(&self, is_short: bool) {
+        self.0.is_short_of_cpu.store(is_short, Ordering::Relaxed);
     }
 
     fn moment(&self, time: Instant) -> u64 {

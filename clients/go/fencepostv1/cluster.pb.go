@@ -184,8 +184,11 @@ type StatusResponse struct {
 	AvoidsLeading *bool `protobuf:"varint,33,opt,name=avoids_leading,json=avoidsLeading,proto3,oneof" json:"avoids_leading,omitempty"`
 	// Whether the leader gives this node a vote without a call of Promote, once it has caught up. Absent before 0.1.6.
 	IsPromotedAutomatically *bool `protobuf:"varint,34,opt,name=is_promoted_automatically,json=isPromotedAutomatically,proto3,oneof" json:"is_promoted_automatically,omitempty"`
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	// Problems that do not keep this node from serving, such as a lack of CPU time. Each is a text for people, with the
+	// remedy. Empty before 0.1.7.
+	Warnings      []string `protobuf:"bytes,35,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -454,6 +457,13 @@ func (x *StatusResponse) GetIsPromotedAutomatically() bool {
 		return *x.IsPromotedAutomatically
 	}
 	return false
+}
+
+func (x *StatusResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type Member struct {
@@ -1623,7 +1633,7 @@ var File_fencepost_v1_cluster_proto protoreflect.FileDescriptor
 const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1afencepost/v1/cluster.proto\x12\ffencepost.v1\x1a\x19fencepost/v1/issuer.proto\"\x0f\n" +
-	"\rStatusRequest\"\xc0\n" +
+	"\rStatusRequest\"\xdc\n" +
 	"\n" +
 	"\x0eStatusResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12&\n" +
@@ -1664,7 +1674,8 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\x0etls_expires_at\x18\x1f \x01(\x04H\x00R\ftlsExpiresAt\x88\x01\x01\x12-\n" +
 	"\x10access_file_hash\x18  \x01(\x04H\x01R\x0eaccessFileHash\x88\x01\x01\x12*\n" +
 	"\x0eavoids_leading\x18! \x01(\bH\x02R\ravoidsLeading\x88\x01\x01\x12?\n" +
-	"\x19is_promoted_automatically\x18\" \x01(\bH\x03R\x17isPromotedAutomatically\x88\x01\x01B\x11\n" +
+	"\x19is_promoted_automatically\x18\" \x01(\bH\x03R\x17isPromotedAutomatically\x88\x01\x01\x12\x1a\n" +
+	"\bwarnings\x18# \x03(\tR\bwarningsB\x11\n" +
 	"\x0f_tls_expires_atB\x13\n" +
 	"\x11_access_file_hashB\x11\n" +
 	"\x0f_avoids_leadingB\x1c\n" +

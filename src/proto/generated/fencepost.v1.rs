@@ -2026,6 +2026,10 @@ pub struct StatusResponse {
     /// Whether the leader gives this node a vote without a call of Promote, once it has caught up. Absent before 0.1.6.
     #[prost(bool, optional, tag = "34")]
     pub is_promoted_automatically: ::core::option::Option<bool>,
+    /// Problems that do not keep this node from serving, such as a lack of CPU time. Each is a text for people, with the
+    /// remedy. Empty before 0.1.7.
+    #[prost(string, repeated, tag = "35")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {

@@ -51,10 +51,15 @@ impl DiskWarnings {
             }
             slow_syncs = if last >= SLOW_SYNC { slow_syncs + 1 } else { 0 };
             if slow_syncs == SLOW_SYNCS_MIN {
+                // The time of a sync includes the wait for the CPU after it.
+                let cause = match self.raft.lateness().is_late(clock::now()) {
+                    true => "the disk is slow or this node is short of CPU time, which",
+                    false => "the disk is slow, and",
+                };
                 tracing::warn!(
                     path = %self.data_dir.display(),
                     sync_ms = last.as_millis(),
-                    "the disk is slow, and delays grants and elections"
+                    "{cause} delays grants and elections"
                 );
                 slow_syncs = 0;
                 tokio::time::sleep(SLOW_WARNING_INTERVAL).await;

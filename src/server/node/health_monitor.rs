@@ -16,7 +16,7 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 use super::lock_ages::LockAges;
 use crate::{
     api::{Api, SERVICE_NAMES},
-    clock::{self, GapDetector},
+    clock,
     port::ConnectionLimit,
     raft::{RaftNode, Role},
     store::SharedStore,
@@ -25,9 +25,6 @@ use crate::{
 
 /// Interval between checks of the readiness.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
-/// If a tick is later than this, the process was suspended.
-const GAP_MAX: Duration = Duration::from_millis(500);
 
 /// Maximum number of due leases to count.
 const DUE_COUNTED_MAX: usize = 100_000;
@@ -60,7 +57,6 @@ impl HealthMonitor {
             .leader
             .as_ref()
             .map(|leader| leader.node_id);
-        let mut gaps = GapDetector::new(clock::now(), GAP_MAX);
         let mut served = None;
         loop {
             let ready = self.check_ready();
@@ -71,10 +67,6 @@ impl HealthMonitor {
             tokio::select! {
                 changed = leadership.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            }
-            if let Some(gap) = gaps.tick(clock::now()) {
-                self.metrics.pauses.inc();
-                tracing::warn!(gap_ms = gap.as_millis(), "this process was suspended");
             }
             self.api.log_tokens_ahead(clock::now());
             let now = leadership.borrow_and_update().clone();
@@ -155,6 +147,7 @@ impl HealthMonitor {
         let tls = self.tls.as_ref();
         vec![
             (sampled::PROCESS_UPTIME_SECONDS, uptime.into()),
+            (sampled::LATE_SECONDS, self.raft.lateness().total().into()),
             (
                 sampled::LOG_LINES_DROPPED,
                 telemetry::log_queue::dropped_log_lines().into(),

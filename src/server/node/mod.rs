@@ -4,6 +4,7 @@
 //! nodes. A graceful stop transfers leadership, completes running calls and releases the data
 //! directory.
 
+mod cpu_warnings;
 mod descriptors;
 mod disk_warnings;
 mod error;
@@ -15,12 +16,14 @@ mod observer;
 mod process;
 #[cfg(feature = "simulation")]
 mod simulated;
+mod suspensions;
 
 use std::{
     sync::{Arc, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 
+use cpu_warnings::CpuWarnings;
 use disk_warnings::DiskWarnings;
 use fencepost_core::{limits::WAITERS_PER_RESOURCE_MAX, slew::SlewDetector};
 use fencepost_tls::{NodeTls, Port, TlsFiles};
@@ -262,6 +265,8 @@ impl Node {
         });
         let lateness = self.raft.lateness().clone().measure();
         self.tasks.spawn(async move { match lateness.await {} });
+        let cpu_warnings = CpuWarnings::new(self.raft.lateness().clone(), Arc::clone(&metrics));
+        self.tasks.spawn(cpu_warnings.run());
         self.spawn_lease_tasks(&metrics);
         let (history, raft) = (Arc::clone(&self.history), self.raft.clone());
         self.tasks.spawn(history::run(history, raft));

@@ -99,6 +99,9 @@ metrics! {
         pub(super) places_left: Counters = "fencepost_places_left_total" by ["how"],
             "Waiters that left a queue without a grant while this node was the leader: withdrawn, waited_out, \
              superseded, detached.";
+        pub(crate) recalls: Counter = "fencepost_recalls_total",
+            "Waiting calls that this node ended to check that their callers are not frozen, because a grant of their \
+             lock expired without a renewal.";
         pub(super) failures: Counters = "fencepost_failures_total" by ["reason"],
             "Failed calls, by the reason that the client got.";
         pub(super) calls: Counters = "fencepost_calls_total" by ["method"],
@@ -245,6 +248,9 @@ metrics! {
             "Resident memory of this process in bytes.";
         PROCESS_CPU_SECONDS: Counter = "fencepost_process_cpu_seconds_total",
             "CPU time of this process in seconds, user and system.";
+        LATE_SECONDS: Counter = "fencepost_late_seconds_total",
+            "Seconds by which a regular timer of this node was late. Its rate is the share of the time in which tasks \
+             that were due could not run, because the node was short of CPU time or suspended.";
         LOG_LINES_DROPPED: Counter = "fencepost_log_lines_dropped_total",
             "Log lines dropped because standard error was too slow or failed.";
         PROCESS_UPTIME_SECONDS: Counter = "fencepost_process_uptime_seconds_total",

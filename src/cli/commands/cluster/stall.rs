@@ -75,7 +75,8 @@ fn explain_with_contact(
              minutes. If it takes longer, see {logs}{versions}"
         ),
         false => format!(
-            "it answers the leader, but confirms no entries. Its disk or the network may be slow. See {logs}{versions}"
+            "it answers the leader, but confirms no entries. Its disk or the network may be slow, or it is short of CPU \
+             time. See {logs}{versions}"
         ),
     }
 }

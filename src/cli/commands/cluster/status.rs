@@ -23,7 +23,8 @@ entries that a node still lacks, or `-` if unknown. JSON also has the peer addre
 quorum.
 
 It warns of a node's certificate that expires within 30 days, and of access files that differ from each other or from that in \
---dir. Both are normal during a change, so they do not affect the exit code.
+--dir. Both are normal during a change, so they do not affect the exit code. Neither does the warning that a node is \
+short of CPU time.
 
 Examples:
   fencepost cluster status
@@ -44,9 +45,10 @@ pub(super) async fn run(
     let health = health.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
     let disagreement_index = find_disagreement(&health.members);
     let (client, addresses) = (&caller.client, &health.addresses);
-    let (settings, files) = tokio::join!(
+    let (settings, files, warnings) = tokio::join!(
         ask_each(addresses, |address| client.settings_of(address)),
-        ask_each(addresses, |address| client.security_of(address))
+        ask_each(addresses, |address| client.security_of(address)),
+        ask_each(addresses, |address| client.warnings_of(address))
     );
     let avoids_leading: BTreeMap<u64, bool> = settings
         .into_iter()
@@ -61,6 +63,9 @@ pub(super) async fn run(
     };
     caller.print(&table(&health, &avoids_leading, disagreement_index), &json)?;
     console::warn(security::warnings(&files, access_file_hash))?;
+    for (id, texts) in &warnings {
+        console::warn(texts.iter().map(|text| format!("node {id}: {text}")))?;
+    }
     require_quorum(&health.view)?;
     let mut conditions = health.members.iter().map(|node| node.condition);
     let has_problem = conditions.any(|it| it != Condition::Ready) || disagreement_index.is_some();

@@ -139,7 +139,8 @@ impl Transfers {
                     tracing::warn!(
                         calls_fail_with = ?cut_off,
                         to,
-                        "handing the leadership over because of this node's network: check its firewall and MTU"
+                        "handing the leadership over because of this node's network or a lack of CPU time: check its \
+                         firewall, MTU and CPU"
                     );
                     paused_until = now + self.give_way(&view, to, stall.age(now)).await;
                 }
@@ -253,13 +254,14 @@ fn describe_outage(
     if stalled_for >= STUCK_AFTER {
         return Some(format!(
             "the leader, node {leader}, cannot commit, because large packets or new connections between it and the \
-             nodes {cut_off:?} are lost: check the MTU and firewalls"
+             nodes {cut_off:?} are lost or late: check the MTU, firewalls and the CPU time of the nodes"
         ));
     }
     // The only follower may be the one with the firewall.
     (links.is_unreachable(leader) && !has_clients).then(|| {
         format!(
-            "the leader, node {leader}, cannot be called by the nodes {cut_off:?}: check firewalls"
+            "the leader, node {leader}, cannot be called by the nodes {cut_off:?} in time: check firewalls and the CPU time \
+             of the nodes"
         )
     })
 }

@@ -45,7 +45,8 @@ pub(in crate::raft) async fn measure_round_trips(
                 round_trip_ms = round_trip.as_millis(),
                 election_min_ms = timing.election_min.as_millis(),
                 advice,
-                "the election timeouts are too short for the round trip to a node"
+                "the election timeouts are too short for the round trip to a node: the network is slow, or one of the two \
+                 nodes is short of CPU time"
             );
         }
     }

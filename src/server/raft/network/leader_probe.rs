@@ -222,7 +222,8 @@ impl LeaderProbe {
             return self.why_large_calls_fail();
         };
         Some(format!(
-            "its round trip to the leader, node {leader}, takes {} ms, so its replies to heartbeats are late: {}",
+            "its round trip to the leader, node {leader}, takes {} ms, so its replies to heartbeats are late: check that \
+             neither node is short of CPU time, or {}",
             too_long.as_millis(),
             Timing::advice_for(too_long)
         ))

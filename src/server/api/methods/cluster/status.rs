@@ -7,6 +7,7 @@ use fencepost_tls::NodeTls;
 use crate::{
     api::methods::Backend,
     clock,
+    lateness::CPU_ADVICE,
     raft::{ClusterContact, MemberStatus, NodeRecord, Role},
 };
 
@@ -102,7 +103,14 @@ impl Backend {
             access_file_hash: self.admission.rules().map(|rules| rules.file_hash()),
             avoids_leading: Some(self.node.raft().avoids_leading()),
             is_promoted_automatically: Some(self.node.raft().is_promoted_automatically()),
+            warnings: self.warnings(),
         }
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let is_short = self.node.raft().lateness().is_short_of_cpu();
+        let cpu = is_short.then(|| format!("it is short of CPU time, and runs late: {CPU_ADVICE}"));
+        cpu.into_iter().collect()
     }
 }
 
