@@ -18,6 +18,8 @@ pub(crate) struct QueueCounters {
     waited_out: Counter,
     superseded: Counter,
     detached: Counter,
+    /// Each node counts its own calls.
+    pub(super) recalls: Counter,
 }
 
 impl QueueCounters {
@@ -32,6 +34,7 @@ impl QueueCounters {
             waited_out: left(LeftHow::WaitedOut),
             superseded: left(LeftHow::Superseded),
             detached: left(LeftHow::Detached),
+            recalls: metrics.recalls.clone(),
         }
     }
 

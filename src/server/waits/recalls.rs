@@ -25,8 +25,8 @@ const REPORTED_FOR: Duration = Duration::from_millis(1_500);
 /// A younger call shows that its process runs. Without this limit, very short leases could keep all callers retrying.
 const AGE_MIN: Duration = Duration::from_secs(1);
 
-/// The same for a call that repeats its request. A frozen process abandons two more grants within 4 s of the first recall, and
-/// a live one with hundreds of waiters could not repeat them all each time.
+/// The same for a call that repeats its request with a higher attempt. A frozen process abandons two more grants within 4 s of
+/// the first recall, and a live one with hundreds of waiters could not repeat them all each time.
 const REPEATED_AGE_MIN: Duration = Duration::from_secs(5);
 
 /// Expiries that are further apart are taken for separate faults.
@@ -52,7 +52,7 @@ struct ResourceCalls {
 pub(crate) struct Recallable {
     pub(crate) resource: ResourceName,
     pub(crate) holder: Holder,
-    /// An earlier call has queued its request.
+    /// An earlier attempt has queued its request, so the caller itself has retried.
     pub(crate) is_repeated: bool,
 }
 

@@ -44,6 +44,8 @@ impl AppliedSink for Waits {
         for (resource, holder) in abandoned {
             let calls = self.calls.recall(resource, holder, clock::now());
             if calls > 0 {
+                let count = u64::try_from(calls).unwrap_or(u64::MAX);
+                self.counters.recalls.add(count);
                 tracing::info!(
                     %resource, %holder, calls,
                     "recalled waiters that may be frozen, because a grant expired without a renewal"

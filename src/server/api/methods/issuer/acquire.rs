@@ -81,7 +81,8 @@ impl Method for Acquire {
         if validated.wait_ms == 0 {
             return Ok(None);
         }
-        let is_queued = backend.knows_request(validated);
+        let status = backend.request_status(validated);
+        let is_queued = !matches!(status, RequestStatus::Unknown);
         let client = client.map(|address| WaitingClient {
             address,
             resource: validated.resource.clone(),
@@ -105,7 +106,8 @@ impl Method for Acquire {
             waiting.allow_recall(Recallable {
                 resource: validated.resource.clone(),
                 holder: validated.holder.clone(),
-                is_repeated: is_queued,
+                // A proxy that retries sends the same attempt again, also for a frozen caller.
+                is_repeated: matches!(status, RequestStatus::Waiting { attempt, .. } if attempt < validated.attempt),
             });
         }
         Ok(Some(waiting))
@@ -181,15 +183,20 @@ impl Method for Acquire {
         let queued_at = response.header.map_or(0, |header| header.applied_index);
         match tokio::time::timeout_at(deadline.into(), waiting.wait_in_queue(clock::now())).await {
             Ok(Some(outcome)) => backend.wait_response(outcome, queued_at),
-            Ok(None) => Err(backend.node.retry_elsewhere(
-                "this node is healthy, but a grant of this lock was abandoned, so this waiter must show that it is not frozen",
-            )),
+            Ok(None) => Err(recalled()),
             Err(_) => Err(Failure::deadline(
                 "the call's deadline passed while it waited in the queue: to keep its position, send \
                  the same request id again within 1.5 s, with a higher attempt",
             )),
         }
     }
+}
+
+/// Clients recognize a recall by its `retry_after` of 0, so no other unknown outcome may have that.
+fn recalled() -> Failure {
+    let message = "this node is healthy, but a grant of this lock was abandoned, so this waiter must show that it is not \
+                   frozen: to keep its position, send the same request id again immediately, with a higher attempt";
+    Failure::new(Reason::UnknownOutcome, message).retry_after(Duration::ZERO)
 }
 
 /// The proposal may have timed out before the caller's deadline.
@@ -218,11 +225,13 @@ impl Backend {
     }
 
     fn knows_request(&self, acquire: &fencepost_issuer::Acquire) -> bool {
+        !matches!(self.request_status(acquire), RequestStatus::Unknown)
+    }
+
+    fn request_status(&self, acquire: &fencepost_issuer::Acquire) -> RequestStatus {
         let status = |replica: &Replica| replica.machine().request_status(&acquire.request);
-        !matches!(
-            self.node.read_applied(status),
-            None | Some(RequestStatus::Unknown)
-        )
+        let status = self.node.read_applied(status);
+        status.unwrap_or(RequestStatus::Unknown)
     }
 
     /// `queued_at` is the index of the entry of this call.

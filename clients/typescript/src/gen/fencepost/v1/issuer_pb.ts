@@ -23,6 +23,9 @@
 //       DEADLINE_EXCEEDED   UNKNOWN_OUTCOME: as above; the caller's deadline passed.
 //       ABORTED             TOO_OLD: see AcquireRequest.asked_at. Effect "unknown".
 //       OUT_OF_RANGE        HISTORY_LOST: see Watch. Metadata "oldest_index" and "cluster_id".
+//   * UNAVAILABLE with UNKNOWN_OUTCOME and "retry_after_ms" = "0" is a recall: the node is healthy, and checks that the caller
+//     of a waiting Acquire is not frozen. Repeat the request at once, at the same node, with a higher attempt. No other
+//     UNKNOWN_OUTCOME has this value, and nodes before 0.1.7 omit it. Only requests with asked_at are recalled.
 //   * Send a deadline with each call (grpc-timeout), except Watch and Pipeline, which are long-lived (each operation of
 //     a Pipeline has its own timeout_ms). The default is 10 s; for a call that waits in a queue, its wait plus 10 s.
 //   * A frozen node keeps its connections open and never answers. Give each attempt of a call a short deadline, such as
