@@ -64,7 +64,7 @@ func hangFirst(method string) func(*exchange) {
 
 func TestTimeoutOfNewWorkFollowsTheNode(t *testing.T) {
 	delays := []time.Duration{100 * ms, 900 * ms, 3000 * ms, 600 * ms, 600 * ms, 0}
-	simulate(t, on("Inspect", func(e *exchange) { e.delay(delays[e.number-1]) }), func(f *fake) {
+	simulate(t, on("Inspect", func(e *exchange) { e.delay(delays[min(e.number, len(delays))-1]) }), func(f *fake) {
 		for i, want := range []time.Duration{1000 * ms, 1000 * ms, 3600 * ms, 5000 * ms, 2400 * ms, 1000 * ms} {
 			if i == len(delays)-1 {
 				time.Sleep(paceMemory)
