@@ -18,7 +18,7 @@ use fencepost_proto::{
 
 use crate::{
     api::{
-        base::{CallError, Priority, node_stopping, validate},
+        base::{CallError, Priority, leader_message, node_stopping, validate},
         methods::{Backend, Execution, Method, propose::outcome_mismatch},
     },
     clock,
@@ -183,20 +183,13 @@ impl Method for Acquire {
         let queued_at = response.header.map_or(0, |header| header.applied_index);
         match tokio::time::timeout_at(deadline.into(), waiting.wait_in_queue(clock::now())).await {
             Ok(Some(outcome)) => backend.wait_response(outcome, queued_at),
-            Ok(None) => Err(recalled()),
+            Ok(None) => Err(backend.recalled()),
             Err(_) => Err(Failure::deadline(
                 "the call's deadline passed while it waited in the queue: to keep its position, send \
                  the same request id again within 1.5 s, with a higher attempt",
             )),
         }
     }
-}
-
-/// Clients recognize a recall by its `retry_after` of 0, so no other unknown outcome may have that.
-fn recalled() -> Failure {
-    let message = "this node is healthy, but a grant of this lock was abandoned, so this waiter must show that it is not \
-                   frozen: to keep its position, send the same request id again immediately, with a higher attempt";
-    Failure::new(Reason::UnknownOutcome, message).retry_after(Duration::ZERO)
 }
 
 /// The proposal may have timed out before the caller's deadline.
@@ -217,6 +210,17 @@ impl Backend {
             Err(_) if self.knows_request(validated) => Ok(()),
             checked => checked,
         }
+    }
+
+    /// Clients recognize a recall by its `retry_after` of 0, so no other unknown outcome may have that. Older clients
+    /// leave this node, and follow the hint to the leader.
+    fn recalled(&self) -> Failure {
+        let message = "this node is healthy, but a grant of this lock was abandoned, so this waiter must show that it is not \
+                       frozen: to keep its position, send the same request id again immediately, with a higher attempt";
+        let leader = leader_message(&self.node.leadership().borrow()).map(|leader| leader.address);
+        Failure::new(Reason::UnknownOutcome, message)
+            .retry_after(Duration::ZERO)
+            .leader(leader.filter(|address| !address.is_empty()))
     }
 
     fn is_returning_waiter(&self, validated: &ValidatedAcquire) -> bool {
