@@ -65,6 +65,9 @@ storage:
   # Use ReadWriteOnce if the class does not support this mode.
   accessMode: ReadWriteOncePod
 
+# Each node needs at least a quarter of a core. Prefer a request without a CPU limit: a node that reaches its limit stops
+# completely for the rest of each period of 100 ms, and so do its heartbeats and renewals. With less than 250m, add
+# {heartbeat: 200ms, election_min: 1s, election_max: 2s} to `settings`.
 resources:
   requests:
     cpu: 250m

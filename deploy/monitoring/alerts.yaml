@@ -96,6 +96,15 @@ groups:
           summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} is {{ $value }} log entries behind."
           runbook_url: docs/monitoring.md#fencepostnodebehind
 
+      # A single pause leaves the window of the rate before the alert fires.
+      - alert: FencepostShortOfCpu
+        expr: rate(fencepost_late_seconds_total[5m]) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} is late {{ $value | humanizePercentage }} of the time."
+          runbook_url: docs/monitoring.md#fencepostshortofcpu
+
       # A rolling restart of five nodes can change the leader five times.
       - alert: FencepostFrequentLeaderChanges
         expr: max by (fencepost_cluster) (increase(fencepost_leader_changes_total[15m])) > 6
