@@ -1,7 +1,7 @@
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { status } from "@grpc/grpc-js";
 
-import { CallLimit } from "./call-limit.js";
+import { CallLimit, type Suspend } from "./call-limit.js";
 import { abortable, after, nowMs, within } from "./clock.js";
 import { KnownCluster } from "./discovery.js";
 import { CallFailedError } from "./errors.js";
@@ -10,10 +10,12 @@ import type { StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { Issuer, Tickets, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { Members } from "./members.js";
 import type { Node } from "./node.js";
+import { isCompletion } from "./progress.js";
 import { Retries, staysAtNode, type Attempt } from "./retries.js";
+import { RetryBudget } from "./retry-budget.js";
 import { Router } from "./router.js";
 import type { Settings } from "./settings.js";
-import { isOutage, isRetryable, StatusError } from "./status.js";
+import { isOutage, isOverloaded, isRecall, isRetryable, StatusError } from "./status.js";
 import type { CallParameters, Method, Transport } from "./transport.js";
 import { warn } from "./warning.js";
 
@@ -38,6 +40,7 @@ export class Calls implements Transport {
   readonly #singleCalls: boolean;
   readonly #ordinaryCalls = new CallLimit(CONCURRENT_CALLS_MAX);
   readonly #waitingStarts = new CallLimit(STARTS_PER_TURN);
+  readonly #budget = new RetryBudget();
   #verifying?: Promise<true>;
   #lastFailure?: StatusError;
   #warnedAt = -Infinity;
@@ -71,12 +74,11 @@ export class Calls implements Transport {
     parameters: CallParameters<MessageShape<O>> = {},
   ): Promise<MessageShape<O>> {
     const queued = nowMs();
-    // A waiter has 1.5 s to reach another node, and a renewal has the rest of its lease.
-    const isUrgent = Boolean(parameters.waitMs) || method.name === Issuer.method.renew.name;
     // The time behind other calls does not count while the cluster answers them.
     const begun = () => Math.max(queued, this.answeredAt);
-    const retry = () => this.#retry(method, request, parameters, begun(), isUrgent);
-    if (isUrgent || parameters.isBackground) return retry();
+    const retry = (suspend?: Suspend) => this.#retry(method, request, parameters, begun(), suspend);
+    // A waiter has 1.5 s to reach another node, and a renewal has the rest of its lease.
+    if (parameters.waitMs || method.name === Issuer.method.renew.name || parameters.isBackground) return retry();
     const { signal, timeoutMs = this.timeoutMs } = parameters;
     // The calls ahead may have more time than this one.
     return this.#ordinaryCalls.run(retry, signal, () => begun() + timeoutMs - nowMs());
@@ -87,18 +89,19 @@ export class Calls implements Transport {
     request: () => MessageInitShape<I>,
     parameters: CallParameters<MessageShape<O>>,
     begun: number,
-    isUrgent: boolean,
+    suspend: Suspend | undefined,
   ): Promise<MessageShape<O>> {
     const { signal, timeoutMs = this.timeoutMs, attemptMs = ATTEMPT_MS, waitMs = 0 } = parameters;
     const { isBackground, isRetry, isHint, onMessage } = parameters;
-    const call = { method: method.name, begun, timeoutMs, waitMs, isUrgent, isBackground };
-    const retries = new Retries(this.#router, call);
+    const isRenewal = method.name === Issuer.method.renew.name;
+    const call = { method: method.name, begun, timeoutMs, waitMs, isRenewal, isBackground, suspend };
+    const retries = new Retries(this.#router, this.#budget, call);
     // The calls ahead have used up the time. An attempt without any would only need cleanup.
-    if (!isUrgent && retries.remainingMs() <= 0) throw retries.timeoutError(this.#lastFailure ?? silence());
+    if (suspend && retries.remainingMs() <= 0) throw retries.timeoutError(this.#lastFailure ?? silence());
 
     for (;;) {
       signal?.throwIfAborted();
-      const attempt = retries.startAttempt(attemptMs);
+      let attempt = retries.startAttempt(attemptMs);
       try {
         if (this.cluster.needsVerification(method.name)) {
           // Only the wait ends with the call. In a shorter survey, a slow cluster would seem replaced.
@@ -108,24 +111,26 @@ export class Calls implements Transport {
         if (waitMs > 0) {
           await this.#waitingStarts.acquire(signal);
           after(0, () => this.#waitingStarts.release());
-          attempt.started = nowMs();
         }
         signal?.throwIfAborted();
         const node = retries.chooseNode();
         // If this throws, nothing was sent.
         const message = request();
-        attempt.node = node;
+        attempt = retries.startAttempt(attemptMs, node);
         const nodeChanges = this.#nodeChanges;
         const response = await node.attempt(method, message, {
           timeoutMs: Math.min(attempt.limitMs, retries.remainingMs()),
           probeMs: waitMs > 0 ? PROBE_MS * retries.timeoutFactor : undefined,
           signal,
           isBackground,
-          // A stream that is full or stuck must not delay a retry.
+          isNewWork: retries.isNewWork,
+          // A stream that is full or stuck must not delay a retry. A recall shows that it works.
           mayStream: !this.#singleCalls && !isRetry && !retries.lastError,
           onMessage: onMessage && ((message) => onMessage(this.#accept(node, message, nodeChanges))),
         });
-        return this.#accept(node, response, nodeChanges);
+        this.#accept(node, response, nodeChanges);
+        if (isCompletion(method, response)) retries.onCompletion(attempt);
+        return response;
       } catch (error) {
         if (isHint) throw error;
         await this.#afterFailure(retries, attempt, error, parameters);
@@ -141,22 +146,28 @@ export class Calls implements Transport {
     const error = node && (node.isForeign || this.#router.mayBeReused(node)) ? asOtherCluster(node, caught) : caught;
     const isOldNode = method === Tickets.method.resume.name && !node?.isForeign && isUnimplemented(error);
     const hadNoEffect = error instanceof CallFailedError && (isOldNode || !error.canHaveHadEffect) && !signal?.aborted;
-    if (node && !hadNoEffect) onUnknownEffect?.();
+    if (node && !hadNoEffect) {
+      retries.canHaveHadEffect = true;
+      onUnknownEffect?.();
+    }
     // The reason of a signal can be any error, even that of another call.
     signal?.throwIfAborted();
     onAnyFailure?.(error);
     if (!(error instanceof StatusError)) throw error;
     if (node && isOldNode) return retries.skipOldNode(node);
-    if (node && !staysAtNode(error)) this.#recordFailure(node, method, error);
-    if (retries.decide(attempt, error, this.reachedAt) === "now") return;
+    const isExcused = retries.isExcused(attempt, error);
+    if (node && !isExcused && !staysAtNode(error)) this.#recordFailure(node, method, error);
+    if (retries.decide(attempt, error, isExcused, this.reachedAt) === "now") return;
+    if (isExcused && isRecall(error)) return retries.pause(attempt, error, signal);
 
     this.#lastFailure = error;
-    if (!isBackground) this.#members?.onFailure();
+    const mayHaveMoved = !isExcused && !isOverloaded(error);
+    if (mayHaveMoved && !isBackground) this.#members?.onFailure();
     onFailure?.(new StatusError(this.#router.explain(error), error.code, error.info));
     if (retries.waitsInOutage()) this.warn(error, onMessage && "a change of holder");
     const elapsedMs = nowMs() - begun;
     await retries.pause(attempt, error, signal);
-    if (isBackground && elapsedMs > ATTEMPT_MS) this.#members?.afterBackgroundPause();
+    if (mayHaveMoved && isBackground && elapsedMs > ATTEMPT_MS) this.#members?.afterBackgroundPause();
   }
 
   close(): void {
@@ -172,6 +183,7 @@ export class Calls implements Transport {
     const mayBeForeign = node.isLearned && error.code === status.UNAUTHENTICATED;
     const isFinal = error.info && !isRetryable(error) && !REPEATED_METHODS.includes(method);
     if (isFinal && !mayBeForeign) this.#router.refresh();
+    else if (isOverloaded(error)) this.#router.leave(node);
     else this.#router.avoid(node);
     if (mayBeForeign) this.#members?.onFailure();
   }

@@ -9,11 +9,13 @@ import type { ChannelCredentials, ChannelOptions, ClientUnaryCall, ServiceError 
 import { after, afterReading, nowMs, onAbort } from "./clock.js";
 import { sharedByCopies } from "./copies.js";
 import { CallFailedError } from "./errors.js";
-import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
+import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { CallMetadata, leaveBaggageBehind } from "./metadata.js";
 import type { Operation } from "./pipeline.js";
 import { Pipelines, type StreamPause } from "./pipelines.js";
-import { isNodeAtLimit, isRetryable, StatusError } from "./status.js";
+import { isCompletion, Progress } from "./progress.js";
+import type { ReconnectPause } from "./reconnect-pause.js";
+import { isNodeAtLimit, isRecall, isRetryable, isTimeout, StatusError } from "./status.js";
 import type { CallParameters, Method } from "./transport.js";
 
 /** grpc-js has no limit for a handshake. Calls that wait for a slower one keep it going. */
@@ -28,6 +30,8 @@ export interface SendOptions<Response> extends Pick<CallParameters<Response>, "s
   timeoutMs: number;
   /** Lets an Acquire or a Release use a `Pipeline`. */
   mayStream?: boolean;
+  /** Set if no lease or position in a queue depends on the call. Its timeouts replace the connection less often. */
+  isNewWork?: boolean;
 }
 
 /**
@@ -39,12 +43,18 @@ export interface SendOptions<Response> extends Pick<CallParameters<Response>, "s
 export class Connection {
   isRetired = false;
   isClosed = false;
+  /** Whether different nodes have answered, as behind a load balancer. */
+  isBalanced = false;
+  readonly progress = new Progress();
   readonly #client: Client;
   readonly #pipelines: Pipelines;
   /** The function that fails each open call. */
   readonly #calls = new Set<(error: Error) => void>();
   readonly #endHandshake: (abandon: boolean) => void;
   #wasReady = false;
+  #hadForegroundCall = false;
+  /** The first node that has answered. */
+  #nodeId?: bigint;
   /** Counts the signs of life from the node. */
   #received = 0;
   /** The time of the last one, by `nowMs`. */
@@ -57,6 +67,7 @@ export class Connection {
     options: ChannelOptions,
     private readonly accessToken: string | undefined,
     streamPause: StreamPause,
+    private readonly reconnectPause: ReconnectPause,
   ) {
     const target = `${address.startsWith("[") ? "ipv6" : "ipv4"}:${address}`;
     this.#client = new Client(target, security, { ...options, interceptors: [leaveBaggageBehind] });
@@ -77,15 +88,18 @@ export class Connection {
   send<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
     request: MessageInitShape<I>,
-    { timeoutMs, signal, isBackground, onMessage, mayStream }: SendOptions<MessageShape<O>>,
+    { timeoutMs, signal, isBackground, onMessage, mayStream, isNewWork = false }: SendOptions<MessageShape<O>>,
     whileOpen?: (fail: (error: Error) => void) => () => void,
   ): Promise<MessageShape<O>> {
+    const started = nowMs();
+    if (!isBackground) this.#hadForegroundCall = true;
     return new Promise((resolve, reject) => {
       let call: Pick<ClientUnaryCall, "cancel" | "getPeer"> | undefined;
       const finish = (error?: Error) => {
         if (!this.#calls.delete(fail)) return;
         // Behind a load balancer, a stream would stay at the node that fails.
-        if (isRetryable(error) && !isNodeAtLimit(error)) this.#pipelines.retire();
+        if (isTimeout(error)) this.#pipelines.retireIfStuckSince(started);
+        else if (isRetryable(error) && !isNodeAtLimit(error) && !isRecall(error)) this.#pipelines.retire();
         for (const stop of stops) stop?.();
         if (this.isRetired) this.retire();
       };
@@ -95,6 +109,7 @@ export class Connection {
         finish(error);
       };
       const onResponse = (response: unknown) => {
+        this.#recordResponse(method, response);
         resolve(response as MessageShape<O>);
         finish();
       };
@@ -145,8 +160,13 @@ export class Connection {
 
       const received = this.#received;
       const timeOut = () => {
-        // A NAT may have forgotten the connection. A handshake keeps the process alive, which cleanup must not do.
-        if (this.#wasReady ? this.#received === received : isBackground) this.isRetired = true;
+        if (this.#wasReady) {
+          // A NAT may have forgotten the connection.
+          if (this.#received === received) this.isRetired ||= this.reconnectPause.tryReplace(isNewWork);
+        } else if (isBackground && !(isNewWork && this.#hadForegroundCall)) {
+          // A handshake keeps the process alive, which cleanup must not do. A Status leaves that of other calls alone.
+          this.isRetired = true;
+        }
         const message = `${this.label}: DEADLINE_EXCEEDED: no response within ${Math.round(timeoutMs)} ms`;
         fail(new StatusError(message, status.DEADLINE_EXCEEDED));
       };
@@ -175,14 +195,22 @@ export class Connection {
   }
 
   /** A handshake in progress continues, because the node may only be slow. */
-  retireIfSilentSince(sinceMs: number): void {
-    if (this.#wasReady && this.#receivedAt < sinceMs) this.retire();
+  retireIfSilentSince(sinceMs: number, isNewWork: boolean): void {
+    const isSilent = this.#wasReady && !this.isRetired && this.#receivedAt < sinceMs;
+    if (isSilent && this.reconnectPause.tryReplace(isNewWork)) this.retire();
   }
 
   /** Also fails the open calls, which grpc-js would leave running. */
   close(error: () => Error): void {
     for (const fail of this.#calls) fail(error());
     this.retire();
+  }
+
+  #recordResponse(method: DescMethod, response: unknown): void {
+    if (isCompletion(method, response)) this.progress.record();
+    const nodeId = (response as { header?: ResponseHeader }).header?.nodeId;
+    this.#nodeId ??= nodeId;
+    if (nodeId !== this.#nodeId) this.isBalanced = true;
   }
 
   #recordSignOfLife(): void {

@@ -4,7 +4,7 @@ import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Node } from "./node.js";
 import type { Router } from "./router.js";
 import { isEndpoint } from "./settings.js";
-import { isOutage } from "./status.js";
+import { isOutage, isTimeout } from "./status.js";
 import type { ClusterView } from "./transport.js";
 import { warn } from "./warning.js";
 
@@ -128,7 +128,9 @@ export class Members {
     if (nowMs() - this.#askedAt < ASK_INTERVAL_MS) return;
     this.#askedAt = nowMs();
     const node = this.router.choose(new Set());
-    readStatus(node).catch((error: unknown) => isOutage(error) && this.router.avoid(node));
+    readStatus(node).catch((error: unknown) => {
+      if (isOutage(error) && !(isTimeout(error) && node.makesProgress())) this.router.avoid(node);
+    });
   }
 
   #checkNames(names: string[]): void {
@@ -178,5 +180,5 @@ export class Members {
 }
 
 function readStatus(node: Node): Promise<StatusResponse> {
-  return node.attempt(Cluster.method.status, {}, { timeoutMs: STATUS_MS, isBackground: true });
+  return node.attempt(Cluster.method.status, {}, { timeoutMs: STATUS_MS, isBackground: true, isNewWork: true });
 }

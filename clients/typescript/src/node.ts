@@ -4,12 +4,14 @@ import { checkServerIdentity } from "node:tls";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { ChannelCredentials, status, type ChannelOptions } from "@grpc/grpc-js";
 
-import { abortable, sleep } from "./clock.js";
+import { abortable, nowMs, sleep } from "./clock.js";
 import { checkNextTick, Connection, isNextTickFake, type SendOptions } from "./connection.js";
 import type { Credentials } from "./credentials.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { StreamPause } from "./pipelines.js";
-import { isRetryable, OldCredentialsError, StatusError, withEffect } from "./status.js";
+import { AdaptiveTimeout } from "./progress.js";
+import { ReconnectPause } from "./reconnect-pause.js";
+import { isRetryable, isTimeout, OldCredentialsError, StatusError, withEffect } from "./status.js";
 import type { Method } from "./transport.js";
 
 const PROBE_PAUSE_MS = 500;
@@ -56,7 +58,9 @@ export class Node {
   closed = false;
   /** For messages. */
   readonly label: string;
+  readonly adaptiveTimeout = new AdaptiveTimeout();
   readonly #streamPause = new StreamPause();
+  readonly #reconnectPause = new ReconnectPause();
   /** The last is the newest. The others are retired, but may still have calls. */
   #connections: Connection[] = [];
   readonly #probes = new Set<Probe>();
@@ -102,8 +106,13 @@ export class Node {
     this.#connections.at(-1)?.retire();
   }
 
-  retireIfSilentSince(sinceMs: number): void {
-    this.#connections.at(-1)?.retireIfSilentSince(sinceMs);
+  /** Whether the node has just completed a call, after `sinceMs`. It may then be slow, but has not failed. */
+  makesProgress(sinceMs?: number): boolean {
+    return this.#connections.some(({ progress }) => progress.isRecent(sinceMs));
+  }
+
+  retireIfSilentSince(sinceMs: number, isNewWork: boolean): void {
+    this.#connections.at(-1)?.retireIfSilentSince(sinceMs, isNewWork);
   }
 
   close(): void {
@@ -131,7 +140,7 @@ export class Node {
           checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
         })
       : ChannelCredentials.createInsecure();
-    return new Connection(this.label, address, security, options, accessToken, this.#streamPause);
+    return new Connection(this.label, address, security, options, accessToken, this.#streamPause, this.#reconnectPause);
   }
 
   #closedError(wasSent: boolean): StatusError {
@@ -158,18 +167,24 @@ export class Node {
 
   /** A frozen node keeps its connections open, so only a second call distinguishes it from a long wait. */
   async #runProbe({ connection, timeoutMs, waiters, stop: { signal } }: Probe): Promise<void> {
+    let wasSlow = false;
     while (!signal.aborted) {
+      let started = Infinity;
       try {
-        await sleep(PROBE_PAUSE_MS, signal);
+        if (!wasSlow) await sleep(PROBE_PAUSE_MS, signal);
+        wasSlow = false;
+        started = nowMs();
         const response = this.attempt(Cluster.method.status, {}, { timeoutMs, signal, connection });
         // A load balancer can send that call to another node than a stream.
         connection.probeStreams(timeoutMs);
         await response;
       } catch (error) {
+        // Behind a load balancer, other nodes complete calls while that of the waiter is frozen.
+        wasSlow = isTimeout(error) && connection.progress.isRecent(started) && !connection.isBalanced;
         // A node that refuses the probe is alive, and still reports its waiters.
         const isRefusal =
           error instanceof StatusError && (error.code === status.RESOURCE_EXHAUSTED || !isRetryable(error));
-        if (isRefusal || error instanceof OldCredentialsError) continue;
+        if (wasSlow || isRefusal || error instanceof OldCredentialsError) continue;
         const failure = withEffect(error, true) as Error;
         for (const fail of waiters) fail(failure);
       }

@@ -5,6 +5,7 @@ import { status, type ClientDuplexStream } from "@grpc/grpc-js";
 
 import { after, afterReading, nowMs } from "./clock.js";
 import type { PipelineRequestSchema, PipelineResponse } from "./gen/fencepost/v1/issuer_pb.js";
+import { Progress } from "./progress.js";
 import { StatusError, StreamEndedError } from "./status.js";
 
 /** An open call keeps the process alive, and grpc-js cannot change that. So an idle stream must end almost at once. */
@@ -42,6 +43,7 @@ export type Retirement = "unanswered" | "failed" | "idle";
 
 export class Pipeline {
   isCancelled = false;
+  readonly progress = new Progress();
   #isOpen = false;
   #isRetired = false;
   #isWriting = false;
@@ -91,7 +93,10 @@ export class Pipeline {
   /** Learns that no caller waits for `operation` any more. */
   leave(operation: Operation): void {
     const id = this.#awaited.get(operation);
-    if (id && this.#sent.has(id)) after(ABANDONED_MS, () => this.#sent.has(id) && this.retire(), true);
+    if (id && this.#sent.has(id)) {
+      const leftAt = nowMs();
+      after(ABANDONED_MS, () => this.#sent.has(id) && !this.progress.isRecent(leftAt) && this.retire(), true);
+    }
     if (this.#unsent.delete(operation)) this.#counts[limitOf(operation)] -= 1;
     if (!(this.#awaited.delete(operation) || this.#expected.delete(operation)) || this.#awaited.size > 0) return;
     if (this.#isRetired) this.#cancel();
@@ -168,6 +173,7 @@ export class Pipeline {
     if (!operation) return;
     this.#sent.delete(Number(id));
     this.#counts[limitOf(operation)] -= 1;
+    if (answer.case === operation.request.case) this.progress.record();
     if (!this.#awaited.has(operation)) return;
     if (answer.case === operation.request.case) operation.onResponse(answer.value);
     else if (answer.case === "failure") operation.onFailure(StatusError.fromFailure(this.label, answer.value));

@@ -59,6 +59,11 @@ export class Pipelines {
     this.#current?.retire();
   }
 
+  /** Retires the stream after a timeout, unless it still completes other calls. */
+  retireIfStuckSince(sinceMs: number): void {
+    if (!this.#current?.progress.isRecent(sinceMs)) this.retire();
+  }
+
   #onRetired(why: Retirement): void {
     this.#current = undefined;
     this.pause.start(why);

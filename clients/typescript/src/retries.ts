@@ -3,11 +3,21 @@
 import { status } from "@grpc/grpc-js";
 
 import { Backoff } from "./backoff.js";
+import type { Suspend } from "./call-limit.js";
 import { nowMs, sleep } from "./clock.js";
 import { CallFailedError } from "./errors.js";
 import type { Node } from "./node.js";
+import type { RetryBudget } from "./retry-budget.js";
 import type { Router } from "./router.js";
-import { isRetryable, OldCredentialsError, StatusError, StreamEndedError } from "./status.js";
+import {
+  isOverloaded,
+  isRecall,
+  isRetryable,
+  isTimeout,
+  OldCredentialsError,
+  StatusError,
+  StreamEndedError,
+} from "./status.js";
 
 /** Cleanup must notice soon that a node accepts calls again. */
 const BACKGROUND_PAUSE_MS_MAX = 1000;
@@ -15,6 +25,14 @@ const BACKGROUND_PAUSE_MS_MAX = 1000;
 const HEALTHY_MS = 10_000;
 /** Longer than an election. */
 const WARNING_DELAY_MS = 3000;
+/** A node recalls no call that is younger than 1 s. Repeating a much younger one at once could be an endless loop. */
+const RECALL_AGE_MS_MIN = 500;
+/** A node that refuses a call at once still needs time for the next. */
+const EXCUSED_DURATION_MS_MIN = 1000;
+/** How long a call may fail without using the budget, except for timeouts and OVERLOADED. This covers a failover. */
+const FREE_RETRIES_MS = 1000;
+/** With so much time left, a call makes one attempt without the budget. */
+const LAST_ATTEMPT_MS = 1000;
 
 interface RetriedCall {
   method: string;
@@ -22,8 +40,10 @@ interface RetriedCall {
   begun: number;
   timeoutMs: number;
   waitMs: number;
-  isUrgent: boolean;
+  isRenewal: boolean;
   isBackground: boolean | undefined;
+  /** Absent if the call does not count against a limit. */
+  suspend: Suspend | undefined;
 }
 
 export interface Attempt {
@@ -36,22 +56,32 @@ export interface Attempt {
 
 export class Retries {
   lastError?: StatusError;
+  /** Whether any attempt can have had an effect. */
+  canHaveHadEffect = false;
   readonly #waitEnd: number;
   #backoff: Backoff<Node>;
   #failingSince: number;
   #retryAt?: Node;
   #timeouts = 0;
+  #hasSkippedBudget = false;
   /** The nodes that have failed, from the first one that lacks the method. */
   #triedForMethod?: Set<Node>;
 
   constructor(
     private readonly router: Router,
+    private readonly budget: RetryBudget,
     readonly call: RetriedCall,
   ) {
     // The cluster allows for slow clocks, so its waits are slightly longer.
     this.#waitEnd = call.begun + call.waitMs + call.waitMs / 256;
-    this.#backoff = new Backoff(call.isUrgent);
+    this.#backoff = this.#newBackoff();
     this.#failingSince = call.begun;
+  }
+
+  /** False for urgent calls: renewals, cleanup, and the retries of a waiter or a watch that a node may have accepted. */
+  get isNewWork(): boolean {
+    const { isRenewal, isBackground, waitMs } = this.call;
+    return !isRenewal && !isBackground && !(waitMs > 0 && this.canHaveHadEffect);
   }
 
   get timeoutFactor(): number {
@@ -62,13 +92,29 @@ export class Retries {
     return this.#waitEnd + this.call.timeoutMs - nowMs();
   }
 
-  startAttempt(attemptMs: number): Attempt {
+  /** Without a node, the attempt only waits for the cluster to be found. */
+  startAttempt(attemptMs: number, node?: Node): Attempt {
     const started = nowMs();
-    return { started, limitMs: attemptMs * this.timeoutFactor + Math.max(0, this.#waitEnd - started) };
+    const timeoutMs = Math.max(attemptMs * this.timeoutFactor, node && this.isNewWork ? node.adaptiveTimeout.ms : 0);
+    return { started, limitMs: timeoutMs + Math.max(0, this.#waitEnd - started), node };
   }
 
   chooseNode(): Node {
     return this.#retryAt ?? this.router.choose(this.#triedForMethod ?? this.#backoff.tried, this.#backoff.round);
+  }
+
+  onCompletion(attempt: Attempt): void {
+    this.budget.onCompletion();
+    this.#recordDuration(attempt);
+  }
+
+  /** Whether the node is only slow or has recalled a waiter, so that the failure does not count against it. */
+  isExcused({ node, started }: Attempt, error: StatusError): boolean {
+    if (!node) return false;
+    if (isTimeout(error)) return node.makesProgress(started);
+    // A leader that is cut off fills up too, and an urgent call cannot wait until it notices.
+    if (isOverloaded(error)) return node === this.router.leader && (this.isNewWork || node.makesProgress());
+    return this.call.waitMs > 0 && isRecall(error);
   }
 
   /** Skips a node that lacks the method. Throws if no other is left. */
@@ -78,18 +124,22 @@ export class Retries {
   }
 
   /** Returns when to retry, or throws the error that ends the call. `reachedAt` is that of the transport. */
-  decide({ node, started }: Attempt, error: unknown, reachedAt: number): "now" | "after a pause" {
+  decide(attempt: Attempt, error: unknown, isExcused: boolean, reachedAt: number): "now" | "after a pause" {
     if (!isRetryable(error)) throw error;
-    this.lastError = error;
+    const { node, started } = attempt;
+    const isRecalled = isExcused && isRecall(error);
+    if (!isRecalled) this.lastError = error;
+    if (isExcused) this.#recordDuration(attempt, EXCUSED_DURATION_MS_MIN);
     if (node && this.call.waitMs > 0) {
       const wasHealthy = nowMs() - started > HEALTHY_MS;
-      if (wasHealthy) this.#backoff = new Backoff(this.call.isUrgent);
-      // A healthy node recalls its waiters with this error. If there is an outage, the next attempts will show it.
+      if (wasHealthy) this.#backoff = this.#newBackoff();
+      // Nodes before 0.1.7 recall their waiters with this error. If there is an outage, the next attempts will show it.
       const mayBeRecall = error.info?.reason === "UNKNOWN_OUTCOME" && reachedAt > started;
-      if (wasHealthy || mayBeRecall) this.#failingSince = nowMs();
+      if (wasHealthy || isRecalled || mayBeRecall) this.#failingSince = nowMs();
     }
-    this.#retryAt = staysAtNode(error) ? node : undefined;
-    if (this.#retryAt && this.remainingMs() > 0) return "now";
+    const isDue = staysAtNode(error) || (isRecalled && nowMs() - started >= RECALL_AGE_MS_MIN);
+    this.#retryAt = this.#nextNode(node, error, isExcused);
+    if (node && isDue && this.remainingMs() > 0) return "now";
     if (node) this.#triedForMethod?.add(node);
     this.#throwIfAllAreOld();
     return "after a pause";
@@ -105,17 +155,23 @@ export class Retries {
   async pause({ node, started, limitMs }: Attempt, error: StatusError, signal: AbortSignal | undefined): Promise<void> {
     const { begun, isBackground } = this.call;
     // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
-    const timedOut = error.code === status.DEADLINE_EXCEEDED || nowMs() - started > limitMs / 2;
+    const timedOut = isTimeout(error) || nowMs() - started > limitMs / 2;
     // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
-    if (error.code === status.DEADLINE_EXCEEDED && ++this.#timeouts === 2)
-      for (const each of this.router.nodes) each.retireIfSilentSince(begun);
-    const nodes = this.router.nodesOf(this.#backoff.round);
+    if (isTimeout(error) && !node?.makesProgress(started) && ++this.#timeouts === 2)
+      for (const each of this.router.nodes) each.retireIfSilentSince(begun, this.isNewWork);
+    // For a call that stays at its node, each attempt is a round.
+    const nodes = node && node === this.#retryAt ? [node] : this.router.nodesOf(this.#backoff.round);
     const backoffMs = this.#backoff.next(node ? [node] : nodes, timedOut, nodes);
-    const askedMs = Number(error.info?.retry_after_ms) || 0;
+    const jitter = this.isNewWork && isOverloaded(error) ? 1 + Math.random() / 2 : 1;
+    const askedMs = (Number(error.info?.retry_after_ms) || 0) * jitter;
     const pauseMs = Math.max(backoffMs, isBackground ? Math.min(askedMs, BACKGROUND_PAUSE_MS_MAX) : askedMs);
     const isLast = pauseMs >= this.remainingMs();
+    const pausedAt = nowMs();
+    const isFree = !isTimeout(error) && !isOverloaded(error) && pausedAt - this.#failingSince < FREE_RETRIES_MS;
     await sleep(Math.min(pauseMs, this.remainingMs()), signal, isBackground);
+    if (this.isNewWork && !isFree && !isLast && !this.budget.tryTake()) await this.#waitForBudget(error, signal);
     if (isLast || this.remainingMs() <= 0) throw this.timeoutError(error);
+    if (this.#retryAt && this.#retryAt.failedAt > pausedAt) this.#retryAt = undefined;
   }
 
   timeoutError(cause: StatusError): CallFailedError {
@@ -123,6 +179,34 @@ export class Retries {
     const { method, waitMs, timeoutMs } = this.call;
     const failure = `${method} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
     return new StatusError(`${failure}: ${this.router.explain(cause)}`, cause.code, cause.info);
+  }
+
+  #newBackoff(): Backoff<Node> {
+    return new Backoff(this.call.isRenewal || this.call.waitMs > 0);
+  }
+
+  #recordDuration({ node, started }: Attempt, atLeastMs?: number): void {
+    if (this.isNewWork && this.call.waitMs === 0) node?.adaptiveTimeout.record(started, atLeastMs);
+  }
+
+  /** Returns nothing if the router chooses the node for the next attempt. */
+  #nextNode(node: Node | undefined, error: StatusError, isExcused: boolean): Node | undefined {
+    if (staysAtNode(error)) return node;
+    if (isExcused) return this.isNewWork || !isTimeout(error) ? node : undefined;
+    // Another follower would only forward the call.
+    const { leader } = this.router;
+    return this.isNewWork && isOverloaded(error) && leader && !this.#backoff.tried.has(leader) ? leader : undefined;
+  }
+
+  /** Returns when the call may make an attempt. Throws if its time ends first. */
+  async #waitForBudget(error: StatusError, signal: AbortSignal | undefined): Promise<void> {
+    const wait = async () => {
+      const until = nowMs() + this.remainingMs() - (this.#hasSkippedBudget ? 0 : LAST_ATTEMPT_MS);
+      if (await this.budget.take(until, signal)) return;
+      if (this.#hasSkippedBudget) throw this.timeoutError(error);
+      this.#hasSkippedBudget = true;
+    };
+    await (this.call.suspend?.(wait(), () => this.remainingMs()) ?? wait());
   }
 
   #throwIfAllAreOld(): void {

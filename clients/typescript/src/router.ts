@@ -29,6 +29,8 @@ export class Router {
   nodes: Node[] = [];
   /** The endpoints that lead to no member. */
   outdated: string[] = [];
+  /** The node that the last response has named as the leader. */
+  leader?: Node;
   /** The lookups in progress. Each returns the nodes that it has added. */
   readonly lookups = new Map<string, Promise<Node[]>>();
   readonly #addresses = new Map<string, string[]>();
@@ -78,13 +80,22 @@ export class Router {
     const leaders = this.nodes.filter(({ name, address }) => name === hint || address === hint);
     const leader = leaders.includes(answering) ? undefined : healthiest(leaders);
     if (leader && nowMs() - leader.failedAt > AVOID_MS) this.#preferred = leader;
+    // Behind a proxy, the leader has another address than it advertises.
+    const isLeader = leaders.includes(answering) || (header?.nodeId && header.nodeId === header.leader?.nodeId);
+    this.leader = isLeader ? answering : leader;
   }
 
+  /** Moves the calls to other nodes, and looks for a new address or new credentials. */
   avoid(failed: Node): void {
-    failed.failedAt = nowMs();
-    if (this.#preferred === failed) this.#preferred = undefined;
+    this.leave(failed);
     if (this.#answering === failed) this.#answering = undefined;
     this.refresh();
+  }
+
+  /** Only moves the calls, for a node that is alive. */
+  leave(node: Node): void {
+    node.failedAt = nowMs();
+    if (this.#preferred === node) this.#preferred = undefined;
   }
 
   /** Looks up the name of a member, and adds each new address that passes the check. It never rejects. */

@@ -68,6 +68,19 @@ export function isNodeAtLimit(error: StatusError): boolean {
   return error.code === status.RESOURCE_EXHAUSTED && error.info !== undefined;
 }
 
+export function isOverloaded(error: StatusError): boolean {
+  return isRetryable(error) && error.info?.reason === "OVERLOADED";
+}
+
+export function isTimeout(error: unknown): boolean {
+  return error instanceof StatusError && error.code === status.DEADLINE_EXCEEDED;
+}
+
+/** Whether a healthy node asks a waiter to repeat its request, which shows that the process is not frozen. */
+export function isRecall({ code, info }: StatusError): boolean {
+  return code === status.UNAVAILABLE && info?.reason === "UNKNOWN_OUTCOME" && info.retry_after_ms === "0";
+}
+
 export function isRetryable(error: unknown): error is StatusError {
   if (!(error instanceof StatusError)) return false;
   if (error.code === status.UNAVAILABLE || error.code === status.DEADLINE_EXCEEDED) return true;

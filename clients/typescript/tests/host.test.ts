@@ -4,15 +4,17 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, createServer, type AddressInfo, type Socket } from "node:net";
 import { test, type TestContext } from "node:test";
+import { createSecureContext } from "node:tls";
 
 import { status } from "@grpc/grpc-js";
 
 import { monotonic } from "../src/clock.js";
+import { Connection } from "../src/connection.js";
 import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
 import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { Node } from "../src/node.js";
 import { failure, fakeCluster, noResponse, TTL_MS } from "./fake-cluster.js";
-import { collectWarnings, runScript, steppable, until } from "./support.js";
+import { collectWarnings, runScript, steppable, stopped, until } from "./support.js";
 
 const BOUNDED = { timeout: 50_000 };
 
@@ -56,6 +58,34 @@ test("a timeout on a forgotten connection leads to a new one", BOUNDED, async (t
   await assert.rejects(ask(50), { code: status.DEADLINE_EXCEEDED, canHaveHadEffect: true });
   await ask(TTL_MS);
   assert.equal(sockets.length, 2);
+});
+
+test("timeouts of new work replace a connection only after a pause, and others at once", BOUNDED, async (t) => {
+  const { sockets, send, ask, inspect } = await proxied(t);
+  const step = stopped(t, monotonic);
+  inspect.usually = noResponse;
+  const socketsAfterTimeout = async (isNewWork: boolean) => {
+    await assert.rejects(send(Issuer.method.inspect, {}, { timeoutMs: 20, isNewWork }));
+    await ask(TTL_MS);
+    return sockets.length;
+  };
+  await ask(TTL_MS);
+  assert.deepEqual([await socketsAfterTimeout(true), await socketsAfterTimeout(true)], [2, 2]);
+  step(2000);
+  assert.deepEqual([await socketsAfterTimeout(true), await socketsAfterTimeout(false)], [3, 4]);
+});
+
+test("a request for the members does not end the handshake of other calls", BOUNDED, async (t) => {
+  const { address } = await listen(t, () => {});
+  const endpoint = new Node(address, address, { tls: createSecureContext() });
+  t.after(() => endpoint.close());
+  const retirements = t.mock.method(Connection.prototype, "retire");
+  const options = { timeoutMs: 20, isNewWork: true };
+  await Promise.allSettled([
+    endpoint.attempt(Issuer.method.inspect, {}, options),
+    endpoint.attempt(Cluster.method.status, {}, { ...options, isBackground: true }),
+  ]);
+  assert.equal(retirements.mock.callCount(), 0);
 });
 
 test("the calls on a replaced connection finish, and then it closes", BOUNDED, async (t) => {

@@ -8,8 +8,8 @@ import { monotonic, sleep } from "../src/clock.js";
 import { Client, type ClientOptions } from "../src/index.js";
 import { Router } from "../src/router.js";
 import { resolveSettings } from "../src/settings.js";
-import { failure, fakeCluster } from "./fake-cluster.js";
-import { collectWarnings, invalid, steppable, until } from "./support.js";
+import { delayed, failure, fakeCluster } from "./fake-cluster.js";
+import { collectWarnings, invalid, steppable, stopped, until } from "./support.js";
 
 /** Starts three nodes, and a client that knows the first, and `more` endpoints. The first two are members. */
 async function cluster(
@@ -66,6 +66,22 @@ test("a client follows the members, warns once, and outlives its endpoint", asyn
   await reread();
   assert.equal(warnings.length, 1);
   assert.match(warnings[0]!, new RegExp(`outdated.*${node.address}.*${nodes[2]!.address}$`));
+});
+
+test("a request for the members that times out at a slow node moves no calls", async (t) => {
+  const { client, node, known, router, nodeStatus } = await cluster(t);
+  await known();
+  const step = stopped(t, monotonic);
+  const avoid = t.mock.method(Router.prototype, "avoid");
+  const attempts = router().nodes.map((node) => t.mock.method(node, "attempt"));
+  const late = delayed({});
+  nodeStatus.next.push(() => late.handler().then(failure(status.DEADLINE_EXCEEDED)));
+  node.header.leader.address = "unknown.invalid:1";
+  step(6000);
+  await client.inspect("a");
+  late.respond();
+  await Promise.allSettled(attempts.flatMap(({ mock }) => mock.calls.map(({ result }) => result!)));
+  assert.deepEqual([nodeStatus.next.length, avoid.mock.callCount()], [0, 0]);
 });
 
 test("an older list is ignored, and so is that of a node without a part in the cluster", async (t) => {

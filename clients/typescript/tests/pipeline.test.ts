@@ -11,8 +11,18 @@ import { Node } from "../src/node.js";
 import { IDLE_MS } from "../src/pipeline.js";
 import { CALLS_TO_OPEN, StreamPause } from "../src/pipelines.js";
 import { Router } from "../src/router.js";
-import { delayed, failure, fakeCluster, granted, noResponse, resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
-import { runScript, steppable, until } from "./support.js";
+import {
+  delayed,
+  failure,
+  fakeCluster,
+  granted,
+  noResponse,
+  recall,
+  resourcesOf,
+  TOKEN,
+  TTL_MS,
+} from "./fake-cluster.js";
+import { runScript, steppable, stopped, until } from "./support.js";
 
 /** An import would make a copy, in which `after` cannot be replaced. */
 const clock = createRequire(__filename)("../src/clock.js") as typeof import("../src/clock.js");
@@ -21,26 +31,21 @@ const BOUNDED = { timeout: 50_000 };
 /** Stops the monotonic clock and the timers of streams. `step` moves the clock, and `fire` ends the timers of `ms`. */
 function stopTime(t: TestContext) {
   const { after, afterReading, monotonic } = clock;
-  let now = Math.round(monotonic.now());
+  const step = stopped(t, monotonic);
   const timers = new Map<() => void, number>();
-  const realNow = monotonic.now;
-  monotonic.now = () => now;
-  const stopped =
+  const held =
     (real: typeof after): typeof after =>
     (ms, action, isBackground) => {
       if (![IDLE_MS, 500, 1000, 5000].includes(ms)) return real(ms, action, isBackground);
       timers.set(action, ms);
       return () => timers.delete(action);
     };
-  Object.assign(clock, { after: stopped(after), afterReading: stopped(afterReading) });
-  t.after(() => {
-    monotonic.now = realNow;
-    Object.assign(clock, { after, afterReading });
-  });
+  Object.assign(clock, { after: held(after), afterReading: held(afterReading) });
+  t.after(() => Object.assign(clock, { after, afterReading }));
   const fire = (ms: number) => {
     for (const [action, dueMs] of [...timers]) if (dueMs === ms && timers.delete(action)) action();
   };
-  return { step: (ms: number) => void (now += ms), fire };
+  return { step, fire };
 }
 
 async function stoppedCluster(t: TestContext, options?: ClientOptions, size = 1) {
@@ -243,6 +248,38 @@ for (const code of [status.UNAVAILABLE, status.DEADLINE_EXCEEDED]) {
     assert.equal(resourcesOf(acquire).filter((resource) => resource === "slow").length, 1);
     step(1);
     await open();
+  });
+}
+
+test("a recalled waiter repeats its request on its stream", BOUNDED, async (t) => {
+  const { client, open, step, acquire } = await stoppedCluster(t);
+  const stream = await open();
+  acquire.next.push(() => (step(1000), recall()));
+  await client.hold("a", { waitMs: TTL_MS }, () => {});
+  assert.deepEqual(
+    stream.requests.map(({ operation }) => operation.case),
+    ["acquire", "acquire", "release"],
+  );
+});
+
+for (const isStuck of [false, true]) {
+  const behaviour = isStuck ? "retires a stream if only single calls complete" : "keeps a stream that completes calls";
+  test(`a timeout ${behaviour}`, BOUNDED, async (t) => {
+    const { client, hold, open, fire, step, node } = await stoppedCluster(t);
+    const stream = await open();
+    const retirements = t.mock.method(StreamPause.prototype, "start");
+    node.frozen = true;
+    const late = hold();
+    await until(() => stream.requests.length);
+    node.frozen = false;
+    step(1);
+    await (isStuck ? client.inspect("b") : hold());
+    fire(1000);
+    // The response to the first attempt is still missing a second later.
+    step(1);
+    await late;
+    fire(1000);
+    assert.equal(retirements.mock.callCount(), Number(isStuck));
   });
 }
 

@@ -28,6 +28,15 @@ export function steppable(t: TestContext, clock: { now(): number }): (ms: number
   return (ms) => void (offset += ms);
 }
 
+/** Like `steppable`, but the clock moves only in steps. */
+export function stopped(t: TestContext, clock: { now(): number }): (ms: number) => void {
+  const now = clock.now.bind(clock);
+  let time = Math.round(now());
+  clock.now = () => time;
+  t.after(() => (clock.now = now));
+  return (ms) => void (time += ms);
+}
+
 export function temporaryFile(t: TestContext, text: string): string {
   const directory = mkdtempSync(join(tmpdir(), "fencepost-"));
   t.after(() => rmSync(directory, { recursive: true }));

@@ -1,0 +1,339 @@
+// A node that is only slow keeps its calls. The monotonic clock stands still unless a test moves it.
+
+import assert from "node:assert/strict";
+import { createRequire } from "node:module";
+import { test, type TestContext } from "node:test";
+
+import { status } from "@grpc/grpc-js";
+
+import { CallLimit } from "../src/call-limit.js";
+import { Members } from "../src/members.js";
+import { Node } from "../src/node.js";
+import { ReconnectPause } from "../src/reconnect-pause.js";
+import { RETRIES_MAX, RetryBudget } from "../src/retry-budget.js";
+import { Router } from "../src/router.js";
+import { delayed, failure, fakeCluster, granted, noResponse, outcome, recall, TOKEN, TTL_MS } from "./fake-cluster.js";
+import { collectWarnings, steppable, stopped, until } from "./support.js";
+
+/** An import would make a copy, in which `sleep` cannot be replaced. */
+const clock = createRequire(__filename)("../src/clock.js") as typeof import("../src/clock.js");
+const BOUNDED = { timeout: 50_000 };
+const TIMEOUT_MS = 60_000;
+const WAIT = { waitMs: TTL_MS, ttlMs: TTL_MS };
+const timeout = failure(status.DEADLINE_EXCEEDED);
+const overloaded = failure(status.RESOURCE_EXHAUSTED, { effect: "none", retry_after_ms: "100" }, "OVERLOADED");
+const noLeader = failure(status.UNAVAILABLE, { effect: "none" }, "NO_LEADER");
+
+/** Starts three nodes, and a client that calls their leader. */
+async function slowCluster(t: TestContext) {
+  const cluster = await fakeCluster(t, 3, { timeoutMs: TIMEOUT_MS });
+  const { client, nodes, node, inspect } = cluster;
+  for (const { header } of nodes) header.leader.address = node.address;
+  const step = stopped(t, clock.monotonic);
+  // The client avoids a node that was late for the first Status.
+  await until(async () => (step(6000), await client.inspect("a"), inspect.nodes.at(-1) === node));
+  inspect.nodes.length = 0;
+
+  const attempts: { method: string; timeoutMs: number; isNewWork?: boolean }[] = [];
+  // eslint-disable-next-line @typescript-eslint/unbound-method -- bound below; the fake cluster restores the original
+  const { attempt } = Node.prototype;
+  Node.prototype.attempt = function (method, request, options) {
+    attempts.push({ method: method.name, ...options });
+    return attempt.bind(this)(method, request, options);
+  };
+  const sleeps = t.mock.method(clock, "sleep");
+  const reactions = [t.mock.method(Router.prototype, "refresh"), t.mock.method(Members.prototype, "onFailure")];
+  return {
+    ...cluster,
+    step,
+    attemptsOf: (name: string) => attempts.filter(({ method }) => method === name),
+    pauses: () => sleeps.mock.calls.map((call) => call.arguments[0]),
+    /** Counts the causes of lookups and of requests for the members. */
+    searches: () => reactions.reduce((sum, { mock }) => sum + mock.callCount(), 0),
+    /** Returns the index of the node of each request. */
+    route: (method: { nodes: unknown[] }) => method.nodes.map((each) => nodes.findIndex((node) => node === each)),
+    /** Returns a handler that times out `ms` after the node has answered another call. */
+    timeoutAfter:
+      (ms: number, other: () => Promise<unknown> = () => client.inspect("other")) =>
+      async () => {
+        step(1);
+        await other();
+        step(ms);
+        return timeout();
+      },
+  };
+}
+
+/** Keeps the budget empty until the test sets `retries`. `looks` counts the tries to take one. */
+function emptyBudget(t: TestContext) {
+  const budget = { retries: 0, looks: 0 };
+  t.mock.method(RetryBudget.prototype, "tryTake", () => {
+    budget.looks += 1;
+    return budget.retries > 0 && budget.retries-- > 0;
+  });
+  return budget;
+}
+
+test("the timeout of new work is four times the latest duration, from 1 to 5 s, for 10 s", BOUNDED, async (t) => {
+  const { client, inspect, step, attemptsOf } = await slowCluster(t);
+  for (const ms of [500, 100, 2000, 2000]) {
+    inspect.next.push(() => (step(ms), {}));
+    await client.inspect("a");
+  }
+  step(10_001);
+  await client.inspect("a");
+  assert.deepEqual(
+    attemptsOf("Inspect").map(({ timeoutMs }) => timeoutMs),
+    [1000, 2000, 1000, 5000, 1000],
+  );
+});
+
+test("claims and cleanup keep their timeouts at a slow node, and are no new work", BOUNDED, async (t) => {
+  const { client, acquire, step, attemptsOf } = await slowCluster(t);
+  acquire.next.push(() => (step(900), granted({ replayed: true })));
+  await client.hold("a", { ttlMs: TTL_MS }, () => {});
+  await client.inspect("a");
+  const first = (method: string) => [attemptsOf(method)[0]?.timeoutMs, attemptsOf(method)[0]?.isNewWork];
+  assert.deepEqual(["Renew", "Release", "Inspect"].map(first), [
+    [500, false],
+    [1000, false],
+    [3600, true],
+  ]);
+});
+
+test("the time in a queue does not raise the timeout", BOUNDED, async (t) => {
+  const { client, acquire, step, attemptsOf } = await slowCluster(t);
+  acquire.next.push(() => (step(900), granted()));
+  await client.hold("a", WAIT, () => client.inspect("a"));
+  assert.equal(attemptsOf("Inspect")[0]?.timeoutMs, 1000);
+});
+
+test("after a timeout, new work stays at a node that completes other calls", BOUNDED, async (t) => {
+  const { client, acquire, inspect, route, searches, timeoutAfter, attemptsOf } = await slowCluster(t);
+  acquire.next.push(timeoutAfter(499));
+  await client.hold("a", () => client.inspect("a"));
+  assert.deepEqual([route(acquire), route(inspect), searches()], [[0, 0], [0, 0], 0]);
+  assert.equal(attemptsOf("Acquire")[1]?.timeoutMs, 4000);
+});
+
+for (const cause of ["an older call", "a call before the attempt", "a stale token"] as const) {
+  test(`${cause} excuses no timeout`, BOUNDED, async (t) => {
+    const { client, acquire, admit, route, timeoutAfter } = await slowCluster(t);
+    admit.usually = () => outcome("stale", {});
+    const fence = { resource: "a", token: TOKEN, issuer: "test" };
+    const handlers = {
+      "an older call": timeoutAfter(501),
+      "a call before the attempt": timeout,
+      "a stale token": timeoutAfter(0, () => assert.rejects(client.admit(fence), { name: "StaleTokenError" })),
+    };
+    acquire.next.push(handlers[cause]);
+    await client.hold("a", () => {});
+    assert.notEqual(route(acquire)[1], 0);
+    assert.equal(admit.requests.length, Number(cause === "a stale token"));
+  });
+}
+
+test("after an excused timeout, a renewal tries the next node, and moves no other call", BOUNDED, async (t) => {
+  const { client, renew, inspect, route, timeoutAfter } = await slowCluster(t);
+  await client.acquire("a", { ttlMs: TTL_MS });
+  renew.next.push(timeoutAfter(0), noResponse);
+  steppable(t, Date)(TTL_MS / 2);
+  await until(() => renew.nodes.length === 2);
+  await client.inspect("a");
+  assert.notEqual(route(renew)[1], 0);
+  assert.deepEqual(route(inspect), [0, 0]);
+});
+
+test("a probe that times out at a slow node is repeated at once, and moves no waiter", BOUNDED, async (t) => {
+  const { client, acquire, nodeStatus, pauses, timeoutAfter } = await slowCluster(t);
+  const grant = delayed(granted());
+  acquire.next.push(grant.handler);
+  nodeStatus.next.push(timeoutAfter(0), () => (grant.respond(), noResponse()));
+  await client.hold("a", WAIT, () => {});
+  assert.deepEqual([acquire.requests.length, pauses()], [1, [500]]);
+});
+
+test("behind a load balancer, the calls of other nodes excuse no probe", BOUNDED, async (t) => {
+  const { client, node, acquire, nodeStatus, timeoutAfter } = await slowCluster(t);
+  acquire.next.push(noResponse);
+  node.header.nodeId = 2n;
+  nodeStatus.next.push(timeoutAfter(0));
+  await client.hold("a", WAIT, () => {});
+  assert.equal(acquire.requests.length, 2);
+});
+
+for (const isProxied of [false, true]) {
+  test(`after OVERLOADED, new work stays at the leader${isProxied ? " behind a proxy" : ""}`, BOUNDED, async (t) => {
+    const { client, node, acquire, route, searches, pauses, attemptsOf } = await slowCluster(t);
+    if (isProxied) Object.assign(node.header, { nodeId: 1n, leader: { nodeId: 1n, address: "" } });
+    await client.inspect("a");
+    t.mock.method(Math, "random", () => 0.5);
+    acquire.next.push(overloaded, overloaded, overloaded);
+    await client.hold("a", () => {});
+    assert.deepEqual([route(acquire), pauses(), searches()], [[0, 0, 0, 0], [125, 125, 210], 0]);
+    assert.equal(attemptsOf("Acquire")[1]?.timeoutMs, 4000);
+  });
+}
+
+test("after OVERLOADED of a follower, new work goes to the leader", BOUNDED, async (t) => {
+  const { client, inspect, acquire, route, searches } = await slowCluster(t);
+  inspect.next.push(noLeader);
+  await client.inspect("a");
+  const before = searches();
+  acquire.next.push(overloaded);
+  await client.hold("a", () => {});
+  assert.deepEqual([route(acquire), searches()], [[route(inspect)[1], 0], before]);
+});
+
+for (const completes of [true, false]) {
+  const behaviour = completes ? "stays at a leader that completes calls" : "leaves a leader that completes nothing";
+  test(`after OVERLOADED, cleanup ${behaviour}`, BOUNDED, async (t) => {
+    const { client, release, step, route } = await slowCluster(t);
+    release.next.push(overloaded);
+    await client.hold("a", () => step(completes ? 0 : 501));
+    assert.equal(route(release)[1] === 0, completes);
+  });
+}
+
+test("the budget has 100 retries, and gains one for each completed call and five a second", (t) => {
+  const step = stopped(t, clock.monotonic);
+  const budget = new RetryBudget();
+  const takeAll = () => Array.from({ length: 2 * RETRIES_MAX }).filter(() => budget.tryTake()).length;
+  budget.onCompletion();
+  assert.equal(takeAll(), 100);
+  budget.onCompletion();
+  assert.equal(takeAll(), 1);
+  step(1000);
+  assert.equal(takeAll(), 5);
+  step(60_000);
+  assert.equal(takeAll(), 100);
+});
+
+test("a completed call refills the budget of its client", BOUNDED, async (t) => {
+  const { client } = await slowCluster(t);
+  const completions = t.mock.method(RetryBudget.prototype, "onCompletion");
+  await client.hold("a", () => {});
+  assert.equal(completions.mock.callCount(), 2);
+});
+
+for (const cause of ["a timeout", "OVERLOADED", "failing for a second"] as const) {
+  test(`after ${cause}, a retry of new work waits for the budget`, BOUNDED, async (t) => {
+    const { client, inspect, step, pauses } = await slowCluster(t);
+    const budget = emptyBudget(t);
+    const late = () => (step(1000), noLeader());
+    inspect.next.push({ "a timeout": timeout, OVERLOADED: overloaded, "failing for a second": late }[cause]);
+    const call = client.inspect("a");
+    await until(() => budget.looks >= 2);
+    assert.equal(inspect.nodes.length, 1);
+    assert.ok(pauses()[1]! >= 250 && pauses()[1]! <= 500);
+    budget.retries = 1;
+    await call;
+  });
+}
+
+test("a failover, claims, cleanup and the retries of a waiter need no budget", BOUNDED, async (t) => {
+  const { client, acquire, renew, release } = await slowCluster(t);
+  const budget = emptyBudget(t);
+  acquire.next.push(noLeader, noLeader, timeout, overloaded, () => granted({ replayed: true }));
+  for (const method of [renew, release]) method.next.push(timeout, overloaded);
+  await client.hold("a", WAIT, () => {});
+  assert.deepEqual([renew.requests.length, release.requests.length, budget.looks], [3, 3, 0]);
+});
+
+test("a waiting Acquire that has no position needs the budget", BOUNDED, async (t) => {
+  const { client, acquire } = await slowCluster(t);
+  const budget = Object.assign(emptyBudget(t), { retries: 1 });
+  acquire.next.push(overloaded);
+  await client.hold("a", WAIT, () => {});
+  assert.equal(budget.retries, 0);
+});
+
+test("with an empty budget, a call makes one attempt in its last second", BOUNDED, async (t) => {
+  const { client, inspect, step } = await slowCluster(t);
+  const budget = emptyBudget(t);
+  inspect.usually = overloaded;
+  const failed = assert.rejects(client.inspect("a"), { code: status.RESOURCE_EXHAUSTED, message: /within 60000 ms/ });
+  await until(() => budget.looks > 0);
+  step(TIMEOUT_MS - 1000);
+  await until(() => inspect.nodes.length === 2);
+  const { looks } = budget;
+  await until(() => budget.looks > looks + 1);
+  step(1000);
+  await failed;
+  assert.equal(inspect.nodes.length, 2);
+});
+
+test("calls that wait for the budget let others pass, and can be cancelled", BOUNDED, async (t) => {
+  const { client, inspect } = await slowCluster(t);
+  emptyBudget(t);
+  inspect.usually = overloaded;
+  const cancellation = new AbortController();
+  const calls = Array.from({ length: 64 }, () => assert.rejects(client.inspect("a", cancellation), /enough/));
+  await client.hold("b", () => {});
+  cancellation.abort(new Error("enough"));
+  await Promise.all(calls);
+});
+
+test("a task that continues after a pause keeps the limit, and goes before new ones", async () => {
+  const limit = new CallLimit(1);
+  const order: string[] = [];
+  const [pause, work] = [delayed(undefined), delayed(undefined)];
+  const tasks = [
+    limit.run((suspend) => suspend(pause.handler(), () => TTL_MS).then(() => order.push("resumed"))),
+    limit.run(() => work.handler().then(() => order.push("running"))),
+    limit.run(() => Promise.resolve(order.push("new"))),
+  ];
+  pause.respond();
+  await new Promise(setImmediate);
+  work.respond();
+  await Promise.all(tasks);
+  assert.deepEqual(order, ["running", "resumed", "new"]);
+});
+
+test("the pause between new connections doubles up to 16 to 32 s, and starts again after a minute", (t) => {
+  const step = stopped(t, clock.monotonic);
+  t.mock.method(Math, "random", () => 0.5);
+  const pause = new ReconnectPause();
+  const nextMs = () => {
+    let ms = 0;
+    for (; !pause.tryReplace(true); ms += 500) step(500);
+    return ms;
+  };
+  assert.deepEqual(Array.from({ length: 7 }, nextMs), [0, 1500, 3000, 6000, 12_000, 24_000, 24_000]);
+  step(60_001);
+  assert.deepEqual([nextMs(), nextMs()], [0, 1500]);
+});
+
+test("a recalled waiter repeats its request at once, at the same node, which has not failed", BOUNDED, async (t) => {
+  const warnings = collectWarnings(t);
+  const { client, acquire, release, step, route, pauses, searches } = await slowCluster(t);
+  const budget = emptyBudget(t);
+  acquire.next.push(...Array.from({ length: 3 }, () => () => (step(4000), recall())));
+  await client.hold("a", WAIT, () => {});
+  assert.deepEqual([route(acquire), route(release), searches(), budget.looks], [[0, 0, 0, 0], [0], 0, 0]);
+  assert.deepEqual(
+    acquire.requests.map(({ attempt }) => attempt),
+    [1, 2, 3, 4],
+  );
+  // The others are those of probes.
+  assert.deepEqual([pauses().filter((ms) => ms !== 500), warnings], [[], []]);
+});
+
+test("recalls that come too early are repeated after growing pauses", BOUNDED, async (t) => {
+  const { client, acquire, route, pauses } = await slowCluster(t);
+  t.mock.method(Math, "random", () => 0);
+  acquire.next.push(recall, recall);
+  await client.hold("a", WAIT, () => {});
+  assert.deepEqual(route(acquire), [0, 0, 0]);
+  assert.deepEqual(
+    pauses().filter((ms) => ms !== 500),
+    [60, 120],
+  );
+});
+
+test("UNKNOWN_OUTCOME without retry_after_ms moves a waiter", BOUNDED, async (t) => {
+  const { client, acquire, step, route } = await slowCluster(t);
+  acquire.next.push(() => (step(1000), failure(status.UNAVAILABLE, { effect: "unknown" }, "UNKNOWN_OUTCOME")()));
+  await client.hold("a", WAIT, () => {});
+  assert.notEqual(route(acquire)[1], 0);
+});
