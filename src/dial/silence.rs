@@ -37,7 +37,7 @@ pub struct SilenceLimit {
 }
 
 impl SilenceLimit {
-    /// A connection that writes after `interval` without data must receive some within `timeout`. Its channel must send
+    /// A connection that sends a ping or a request after `interval` without data must receive some within `timeout`. Its channel must send
     /// pings at this interval, so that a live server has something to answer.
     #[must_use]
     pub fn new(interval: Duration, timeout: Duration) -> Self {
@@ -81,9 +81,10 @@ impl<S> Watched<S> {
         Self { stream, watch }
     }
 
-    fn record_write(&mut self, context: &Context<'_>) {
+    fn record_write(&mut self, data: &[u8], context: &Context<'_>) {
         if let Some(watch) = &mut self.watch
             && watch.passed.is_none()
+            && needs_answer(data)
             && now() >= watch.read_at + watch.limit.interval
         {
             watch.passed = Some(0);
@@ -92,6 +93,12 @@ impl<S> Watched<S> {
             context.waker().wake_by_ref();
         }
     }
+}
+
+/// Returns whether `data` begins with a ping or a request. Frames of HTTP/2 begin with their length, and those that only
+/// end a call or update a window have at most 4 bytes. No ping follows them on an idle connection.
+fn needs_answer(data: &[u8]) -> bool {
+    data.first_chunk().is_some_and(|length| *length > [0, 0, 4])
 }
 
 impl Watch {
@@ -138,7 +145,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
         context: &mut Context<'_>,
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.record_write(context);
+        self.record_write(data, context);
         Pin::new(&mut self.stream).poll_write(context, data)
     }
 
@@ -147,7 +154,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
         context: &mut Context<'_>,
         data: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.record_write(context);
+        if let Some(first) = data.first() {
+            self.record_write(first, context);
+        }
         Pin::new(&mut self.stream).poll_write_vectored(context, data)
     }
 
@@ -161,5 +170,64 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+    use tokio::time::timeout;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The length and the type of a frame.
+    const PING: &[u8] = &[0, 0, 8, 6];
+    const RST_STREAM: &[u8] = &[0, 0, 4, 3];
+
+    /// A connection that has sent a ping at this age, and its other end.
+    async fn pinged(limit: &SilenceLimit, age: Duration) -> (Watched<DuplexStream>, DuplexStream) {
+        let (client, server) = duplex(64);
+        let mut client = Watched::new(client, Some(limit.clone()));
+        sleep(age).await;
+        client.write_all(PING).await.unwrap();
+        (client, server)
+    }
+
+    /// The seconds until the connection fails; `None` if it stays open.
+    async fn lifetime(connection: &mut Watched<DuplexStream>) -> Option<u64> {
+        let started = now();
+        let read = timeout(SECOND * 30, connection.read_u8()).await.ok()?;
+        assert_eq!(read.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        Some((now() - started).as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn any_data_keeps_a_connection_open_and_the_end_of_a_call_needs_no_answer() {
+        let (mut client, mut server) = pinged(&SilenceLimit::new(SECOND / 2, SECOND), SECOND).await;
+        server.write_u8(1).await.unwrap();
+        client.read_u8().await.unwrap();
+        sleep(SECOND).await;
+        client.write_all(RST_STREAM).await.unwrap();
+        assert_eq!(lifetime(&mut client).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_silent_connection_doubles_the_limit_until_it_is_reset() {
+        let limit = SilenceLimit::new(SECOND / 2, SECOND);
+        for (age, seconds) in [
+            (SECOND, 1),
+            (SECOND, 2),
+            (SECOND, 4),
+            (SECOND, 4),
+            (SETTLED_AGE, 1),
+        ] {
+            let (mut client, _server) = pinged(&limit, age).await;
+            assert_eq!(lifetime(&mut client).await, Some(seconds));
+        }
+        let (mut client, _server) = pinged(&limit, SECOND).await;
+        limit.reset();
+        assert_eq!(lifetime(&mut client).await, Some(1));
     }
 }

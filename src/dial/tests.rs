@@ -12,12 +12,12 @@ use std::{
 };
 
 use tokio::{
-    net::{TcpListener, TcpSocket},
-    time::{sleep, timeout},
+    net::{TcpListener, TcpSocket, TcpStream},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
-    BoxError, Dialer,
+    BoxError, Dialer, Handshake,
     name::{LOOKUP_INTERVAL, Name},
     race::Plain,
 };
@@ -211,4 +211,24 @@ async fn a_failed_lookup_is_not_repeated_immediately() {
     }
     let lookups = u32::try_from(dns.lookups.load(Ordering::Relaxed)).unwrap();
     assert!(LOOKUP_INTERVAL * (lookups - 1) <= crate::now() - started);
+}
+
+#[tokio::test]
+async fn a_handshake_may_exceed_the_timeout_by_its_extra_time() {
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    struct Slow;
+    impl Handshake for Slow {
+        type Stream = TcpStream;
+        const NEEDS_ANSWER: bool = true;
+        async fn run(&self, stream: TcpStream, _: Instant) -> Result<TcpStream, BoxError> {
+            sleep(TIMEOUT * 2).await;
+            Ok(stream)
+        }
+    }
+    let dns = Dns::knowing(&[running_server().await]).await;
+    let dialer = Dialer::for_name(&dns.name, TIMEOUT);
+    dialer.extend_handshakes(LONG);
+    assert!(dialer.connect(Arc::new(Slow)).await.is_ok());
+    dialer.extend_handshakes(Duration::ZERO);
+    assert!(dialer.connect(Arc::new(Slow)).await.is_err());
 }
