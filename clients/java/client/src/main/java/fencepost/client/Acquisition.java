@@ -148,10 +148,7 @@ final class Acquisition {
           .setAttempt(0);
       firstSent = calls.now();
     }
-    if (request.getWaitMs() > 0) {
-      // A retry has 2 s to keep the position in the queue.
-      call.priority = Call.Priority.URGENT;
-    }
+    call.waits = request.getWaitMs() > 0;
     return request.setAttempt(request.getAttempt() + 1).build();
   }
 

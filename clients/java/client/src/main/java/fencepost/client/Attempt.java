@@ -36,6 +36,9 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
 
   final Deadline limit;
 
+  /** Whether the attempt neither waits nor is urgent. Its maker sets this before sending it. */
+  boolean isNewWork;
+
   /** Whether the attempt has failed because its stream ended. */
   volatile boolean streamEnded;
 
@@ -121,6 +124,10 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     }
   }
 
+  boolean isOnStream() {
+    return pipeline != null;
+  }
+
   /** Returns false only if the request has not left this process, and never will. */
   boolean canHaveBeenSent() {
     return !closed || hasStream;
@@ -147,8 +154,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
         connection.failed(this, code);
       }
       // Behind a load balancer, the stream would stay at the node that has failed.
-      if (pipeline != null
-          && (code == Status.Code.UNAVAILABLE || code == Status.Code.DEADLINE_EXCEEDED)) {
+      if (pipeline != null && showsFailedNode(code, error)) {
         pipeline.retire();
       }
       boolean denied = code == Status.Code.UNAUTHENTICATED || code == Status.Code.PERMISSION_DENIED;
@@ -157,8 +163,18 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     }
   }
 
+  private boolean showsFailedNode(Status.Code code, Throwable error) {
+    return switch (code) {
+      case UNAVAILABLE -> !CallFailedException.of(null, error).isRecall();
+      case DEADLINE_EXCEEDED -> !pipeline.progress.isRecent();
+      default -> false;
+    };
+  }
+
   void onAnswer(PipelineResponse answer) {
     if (rpc.operation().hasResponse().test(answer)) {
+      pipeline.progress.noteCompletion();
+      connection.progress.noteCompletion();
       response.complete(rpc.operation().getResponse().apply(answer));
     } else {
       fail(Status.INTERNAL.withDescription("a response of another type").asRuntimeException());
@@ -168,6 +184,9 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   @Override
   public void onMessage(R message) {
     connection.received();
+    if (rpc.needsLeader()) {
+      connection.progress.noteCompletion();
+    }
     if (isAwaited.test(message)) {
       response.complete(message);
     }

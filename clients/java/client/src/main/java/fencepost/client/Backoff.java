@@ -1,6 +1,5 @@
 package fencepost.client;
 
-import io.grpc.Status;
 import java.util.concurrent.ThreadLocalRandom;
 
 /** The pauses and timeouts of one call. A round is one attempt for each node. */
@@ -46,7 +45,7 @@ final class Backoff {
   /** Counts a failure, and returns the pause before the next attempt. */
   synchronized long pauseAfter(CallFailedException failure, int roundLength) {
     long jittered = ThreadLocalRandom.current().nextLong(pauseMs * 3 / 4, pauseMs + 1);
-    if (failure.code() == Status.Code.DEADLINE_EXCEEDED) {
+    if (failure.isTimeout()) {
       timedOut = true;
     } else {
       refused |= failure.isFromNode();
@@ -64,6 +63,11 @@ final class Backoff {
       timedOut = false;
       refused = false;
     }
-    return Math.max(jittered, failure.retryAfterMs());
+    long leastMs = Math.max(failure.retryAfterMs(), 0);
+    if (failure.isOverload()) {
+      // The calls that a node has refused together must not return together.
+      leastMs += ThreadLocalRandom.current().nextLong(Math.min(leastMs / 2, PAUSE_MAX_MS) + 1);
+    }
+    return Math.max(jittered, leastMs);
   }
 }

@@ -30,7 +30,10 @@ final class Call<Q, R> {
   Predicate<R> isAwaited = any -> true;
 
   /** Whether the call needs a verified cluster, although its method usually follows an Acquire. */
-  boolean isNewWork;
+  boolean needsVerifiedCluster;
+
+  /** Whether the call is an Acquire that may wait in a queue. */
+  boolean waits;
 
   /** Null unless the call is part of an election. */
   Candidate candidate;
@@ -38,11 +41,14 @@ final class Call<Q, R> {
   /** The nodes that lack the method. Null if all versions have it. */
   Set<Node> oldNodes;
 
-  /** Whether the next attempt is a retry. No stream carries one, because it may be stuck. */
-  boolean isRetry;
+  /** Whether a stream may carry the next attempt. After a failure, it may be stuck. */
+  boolean mayStream = true;
 
-  /** Whether the last attempt has failed because its stream ended. */
-  boolean streamEnded;
+  /** Null if the call has failed before it could make the attempt. */
+  Attempt<Q, R> lastAttempt;
+
+  /** Null if the call uses the same node as the others. */
+  Failover.Detour detour;
 
   /** Whether an attempt can have changed anything in the cluster, or may still do so. */
   boolean canHaveHadEffect;
@@ -54,6 +60,15 @@ final class Call<Q, R> {
 
   /** The pause after the last attempt, or -1 if its failure is final. */
   long pauseMs;
+
+  /** Whether the next attempt counts against the {@link RetryBudget}. */
+  boolean needsBudget;
+
+  /** Whether the call has made its one attempt despite an empty budget. */
+  boolean hadLastChance;
+
+  /** When each retry begins to need the budget. Null until the call fails. */
+  Deadline freeRetries;
 
   /** When to warn about a call that keeps failing. */
   Deadline warning = Deadline.after(Calls.WARN_AFTER_MS);
@@ -69,5 +84,21 @@ final class Call<Q, R> {
     priority = Priority.URGENT;
     backoff = new Backoff(attemptMs);
     return this;
+  }
+
+  /** A waiter that may have a position in the queue is urgent: it has 2 s to keep it. */
+  Priority nextPriority() {
+    return waits && canHaveHadEffect ? Priority.URGENT : priority;
+  }
+
+  /** Returns whether a lease, a position or cleanup depends on the next attempt. */
+  boolean isUrgent() {
+    return nextPriority() != Priority.ORDINARY;
+  }
+
+  /** Makes the next failure the first of a new outage. */
+  void forgetOutage() {
+    warning = Deadline.after(Calls.WARN_AFTER_MS);
+    freeRetries = null;
   }
 }

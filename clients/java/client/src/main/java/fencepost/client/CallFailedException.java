@@ -122,12 +122,32 @@ public final class CallFailedException extends FencepostException {
 
   /** Returns whether no node could serve the call, as opposed to a refusal of this caller. */
   boolean isOutage() {
-    return retryable && !hadOldCredentials() && code != Status.Code.RESOURCE_EXHAUSTED;
+    return retryable
+        && !hadOldCredentials()
+        && !isRecall()
+        && code != Status.Code.RESOURCE_EXHAUSTED;
+  }
+
+  /** Returns whether a healthy node asks a waiter to repeat its request. */
+  boolean isRecall() {
+    return code == Status.Code.UNAVAILABLE && retryAfterMs == 0 && hasReason("UNKNOWN_OUTCOME");
+  }
+
+  boolean isOverload() {
+    return code == Status.Code.RESOURCE_EXHAUSTED && hasReason("OVERLOADED");
+  }
+
+  boolean isTimeout() {
+    return code == Status.Code.DEADLINE_EXCEEDED;
+  }
+
+  private boolean hasReason(String reason) {
+    return errorInfo(grpcError).getReason().equals(reason);
   }
 
   /** Returns whether a limit, such as a quota, has refused a call that had no effect. */
   boolean isLimitRefusal() {
-    return !canHaveHadEffect() && errorInfo(grpcError).getReason().equals("LIMIT");
+    return !canHaveHadEffect() && hasReason("LIMIT");
   }
 
   boolean isRetryable() {

@@ -44,7 +44,9 @@ final class Calls {
   final long timeoutMs;
   final Threads threads;
   final Warnings warnings;
+  final Router router;
   final Members members;
+  final RetryBudget budget = new RetryBudget();
   final Set<Candidate> candidates = ConcurrentHashMap.newKeySet();
 
   /** Null without a listener. */
@@ -53,8 +55,8 @@ final class Calls {
   private final AnsweringNode answering;
   private final InstantSource wallClock;
   private final boolean singleCalls;
-  private final Router router;
   private final Discovery discovery;
+  private final Failover failover;
   private final TokenReread tokenReread;
   private final CallLimit ordinaryLimit = new CallLimit();
   private final CallLimit cleanupLimit = new CallLimit();
@@ -79,6 +81,7 @@ final class Calls {
     router = new Router(endpoints, channels, options.resolver, threads);
     members = new Members(options.followMembers, cluster, router, threads, warnings);
     discovery = new Discovery(cluster, router, members, threads);
+    failover = new Failover(router, members);
     tokenReread = new TokenReread(threads, () -> channels.reloadToken(warnings::add));
     reloads = options.ca == null ? null : new RateLimit(options.reloadMs);
     Rpc.warmUp();
@@ -116,6 +119,7 @@ final class Calls {
           // The pause does not count, or a single recall by a healthy node could cause a warning.
           boolean keepsFailing = call.warning.hasPassed();
           pause(Math.min(call.pauseMs, call.deadline.remainingMs()));
+          awaitBudget(call);
           if (call.deadline.hasPassed()) {
             throw failure;
           }
@@ -131,6 +135,14 @@ final class Calls {
     }
   }
 
+  private void awaitBudget(Call<?, ?> call) throws InterruptedException {
+    while (call.needsBudget && !call.deadline.hasPassed()) {
+      long pauseMs = budget.takeOrPauseMs(call);
+      call.needsBudget = pauseMs > 0;
+      pause(Math.min(pauseMs, call.deadline.remainingMs()));
+    }
+  }
+
   /** Makes one attempt. After a failure, the call says how long to pause before the next. */
   <Q, R> Reply<R> attempt(Call<Q, R> call) throws InterruptedException {
     if (Thread.interrupted()) {
@@ -142,16 +154,17 @@ final class Calls {
     Deadline settled = Deadline.after(3 * surveyMs);
     int credentialsVersion = router.channels.credentialsVersion();
     Node node = null;
-    call.streamEnded = false;
+    call.lastAttempt = null;
     members.noteUse();
     try {
-      if (cluster.needsVerification(call.rpc) || (call.isNewWork && !cluster.isVerified())) {
+      if (cluster.needsVerification(call.rpc)
+          || (call.needsVerifiedCluster && !cluster.isVerified())) {
         discovery.verify(context, surveyMs, call);
         // A slow start of the JVM must not slow down the probes of a long wait.
         call.backoff.reset();
       }
       CallLimit limit =
-          switch (call.priority) {
+          switch (call.nextPriority()) {
             case ORDINARY -> ordinaryLimit;
             case CLEANUP -> cleanupLimit;
             case URGENT -> null;
@@ -159,11 +172,10 @@ final class Calls {
       if (limit != null) {
         limit.enter(call.deadline);
       }
-      node = router.current();
+      node = failover.nodeFor(call);
       return send(context, node, call, limit);
     } catch (CallFailedException e) {
       checkOpen(context);
-      members.noteFailure();
       var failure = e.withAdvice(e.isRetryable() && !e.isFromNode() ? router.advice() : "");
       if (failure.code() == Status.Code.UNAUTHENTICATED) {
         tokenReread.await();
@@ -171,32 +183,17 @@ final class Calls {
           failure = failure.withOldCredentials();
         }
       }
-      call.pauseMs = -1;
-      if (call.retry.test(failure)) {
-        if (node != null && settled.hasPassed()) {
-          // The attempt has waited at a healthy node, so this is a new outage.
-          call.backoff.reset();
-          call.warning = Deadline.after(WARN_AFTER_MS);
-        }
-        if (call.streamEnded || failure.hadOldCredentials()) {
-          // Neither says that the node has failed: proxies also cut streams to healthy ones. A dead
-          // one refuses the retry immediately.
-          call.pauseMs = 0;
-        } else {
-          suspectConnections(call, failure);
-          int roundLength = node == null ? 1 : router.failed(node, call.backoff.failedRounds());
-          router.search();
-          call.pauseMs = call.backoff.pauseAfter(failure, roundLength);
-        }
+      if (call.lastAttempt != null && call.lastAttempt.probeMs == 0) {
+        settled.postpone(call.lastAttempt.limit.elapsedMs()); // Slowness is no wait.
       }
+      if (node != null && settled.hasPassed()) {
+        // The attempt has waited at a healthy node, so this is a new outage.
+        call.backoff.reset();
+        call.forgetOutage();
+        call.detour = null;
+      }
+      call.pauseMs = failover.afterFailure(call, node, failure);
       throw failure;
-    }
-  }
-
-  /** A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease. */
-  private void suspectConnections(Call<?, ?> call, CallFailedException failure) {
-    if (failure.code() == Status.Code.DEADLINE_EXCEEDED && ++call.timeouts == 2) {
-      router.nodes().forEach(node -> node.suspectIfSilentSince(call.startNanos));
     }
   }
 
@@ -210,14 +207,15 @@ final class Calls {
       boolean succeeded = false;
       try {
         checkOpen(context);
-        attempt = prepare(context, call);
+        attempt = prepare(context, node, call);
+        call.lastAttempt = attempt;
         if (attempt.probeMs > 0) {
           attempt.onProbe = status -> probed(node, call, status);
         }
         sent = now();
         call.canHaveHadEffect = call.rpc.changesState();
-        boolean mayStream = !singleCalls && !call.isRetry && call.rpc.operation() != null;
-        call.isRetry = true;
+        boolean mayStream = !singleCalls && call.mayStream && call.rpc.operation() != null;
+        call.mayStream = false;
         node.send(attempt, mayStream);
         awaitAnswerOrWait(attempt);
         succeeded = true;
@@ -238,13 +236,18 @@ final class Calls {
       if (call.candidate != null) {
         call.candidate.reachedCluster();
       }
-      if (answering.accept(node, attempt.startNanos)) {
+      if (call.rpc.needsLeader()) {
+        budget.noteCompletion();
+      }
+      if (attempt.isNewWork) {
+        node.latency.note(attempt.limit.elapsedMs());
+      }
+      if (Failover.mayMoveOthers(call) && answering.accept(node, attempt.startNanos)) {
         router.answered(node, header);
       }
       return new Reply<>(response, sent);
     } catch (ExecutionException e) {
       var failure = CallFailedException.of(node, e.getCause());
-      call.streamEnded = attempt.streamEnded;
       if (!attempt.canHaveBeenSent() || (attempt.wasRefused() && !failure.canHaveHadEffect())) {
         call.canHaveHadEffect = hadEffect;
       }
@@ -276,16 +279,20 @@ final class Calls {
         Status.UNAVAILABLE, node + " is not part of cluster " + cluster.id());
   }
 
-  private static <Q, R> Attempt<Q, R> prepare(Context context, Call<Q, R> call) {
+  private static <Q, R> Attempt<Q, R> prepare(Context context, Node node, Call<Q, R> call) {
     Q request = call.request.get();
     long waitMs = request instanceof WatchRequest ? Limits.FOREVER_MS : 0;
     if (request instanceof AcquireRequest acquire) {
       waitMs = Limits.longestWaitMs(acquire.getWaitMs());
     }
     long attemptMs = call.backoff.attemptMs();
-    long limitMs = Math.min(waitMs + attemptMs, call.deadline.remainingMs());
-    return new Attempt<>(
-        context, call.rpc, request, call.isAwaited, limitMs, waitMs > 0 ? attemptMs / 2 : 0);
+    long answerMs = call.isUrgent() ? attemptMs : Math.max(attemptMs, node.latency.timeoutMs());
+    long limitMs = Math.min(waitMs + answerMs, call.deadline.remainingMs());
+    var attempt =
+        new Attempt<>(
+            context, call.rpc, request, call.isAwaited, limitMs, waitMs > 0 ? attemptMs / 2 : 0);
+    attempt.isNewWork = !call.isUrgent() && waitMs == 0;
+    return attempt;
   }
 
   private static void awaitAnswerOrWait(Attempt<?, ?> attempt)
@@ -317,8 +324,9 @@ final class Calls {
           onMessage.accept(message);
           return false;
         };
-    Attempt<?, ?> attempt = prepare(untilClosing, call);
-    router.current().send(attempt, false);
+    Node node = router.current();
+    Attempt<?, ?> attempt = prepare(untilClosing, node, call);
+    node.send(attempt, false);
     return attempt.response;
   }
 

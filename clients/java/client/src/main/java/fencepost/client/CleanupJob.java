@@ -43,6 +43,7 @@ final class CleanupJob {
   private volatile RenewItem grant;
 
   private volatile boolean attempted;
+  private volatile Failover.Detour detour;
 
   private CleanupJob(
       String resource, WithdrawRequest withdrawal, RenewItem grant, Deadline keepUntil, long ms) {
@@ -124,12 +125,14 @@ final class CleanupJob {
       var call = new Call<>(rpc, request, deadline);
       call.priority = Call.Priority.CLEANUP;
       call.backoff = backoff;
-      call.isRetry = attempted;
+      call.mayStream = !attempted;
+      call.detour = detour;
       attempted = true;
       try {
         return calls.attempt(call).response();
       } finally {
         pauseMs = call.pauseMs;
+        detour = call.detour;
       }
     }
   }

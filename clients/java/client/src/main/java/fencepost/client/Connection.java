@@ -15,6 +15,13 @@ final class Connection {
   /** How long a handshake may outlast its attempts. A busy machine needs seconds for the first. */
   private static final long HANDSHAKE_MS = 4_000;
 
+  private static final long NEW_WORK_HANDSHAKE_MS = 5_000;
+
+  /**
+   * Only its own responses count: a NAT may have forgotten this connection, but not a newer one.
+   */
+  final Progress progress = new Progress();
+
   private final Channels channels;
   private final int generation;
   private final int credentialsVersion;
@@ -28,6 +35,7 @@ final class Connection {
   private volatile long receivedNanos = System.nanoTime();
   private volatile boolean hasReceived;
   private volatile boolean silent;
+  private volatile boolean silentForNewWork;
   private volatile Deadline nextProbe = Deadline.after(0);
 
   Connection(Channels channels, String endpoint, String address) {
@@ -58,6 +66,11 @@ final class Connection {
     return silent || generation != channels.generation();
   }
 
+  /** Returns whether new work suspects the connection, which is less pressing. */
+  boolean isSuspectForNewWork() {
+    return silentForNewWork;
+  }
+
   boolean hasOldCredentials() {
     return credentialsVersion != channels.credentialsVersion();
   }
@@ -82,22 +95,28 @@ final class Connection {
     receivedNanos = System.nanoTime();
     hasReceived = true;
     silent = false;
+    silentForNewWork = false;
   }
 
   void failed(Attempt<?, ?> attempt, Status.Code code) {
-    boolean unexplained =
-        code == Status.Code.DEADLINE_EXCEEDED
-            || code == Status.Code.INTERNAL
-            || code == Status.Code.UNKNOWN;
-    if (unexplained) {
-      suspectIfSilentSince(attempt.startNanos);
+    if (code == Status.Code.DEADLINE_EXCEEDED) {
+      suspectIfSilentSince(attempt.startNanos, attempt.isNewWork);
+    } else if (code == Status.Code.INTERNAL || code == Status.Code.UNKNOWN) {
+      suspectIfSilentSince(attempt.startNanos, false);
     }
   }
 
-  void suspectIfSilentSince(long nanos) {
-    if (receivedNanos - nanos <= 0
-        && (hasReceived || (handshake != null && handshake.hasPassed()))) {
+  void suspectIfSilentSince(long nanos, boolean forNewWork) {
+    long handshakeMs = forNewWork ? NEW_WORK_HANDSHAKE_MS : HANDSHAKE_MS;
+    boolean isEstablished =
+        hasReceived || (handshake != null && handshake.elapsedMs() >= handshakeMs);
+    if (receivedNanos - nanos > 0 || !isEstablished) {
+      return;
+    }
+    if (!forNewWork) {
       silent = true;
+    } else if (!progress.isRecent()) {
+      silentForNewWork = true;
     }
   }
 
@@ -127,11 +146,14 @@ final class Connection {
           nextProbe = Deadline.after(PROBE_PAUSE_MS);
           if (error == null) {
             waiting.forEach(attempt -> attempt.onProbe.accept(response));
+            return;
           }
-          // A node that refuses the probe is alive, and ends its waits itself if it must.
-          if (error != null
-              && CallFailedException.of(null, error).isRetryable()
-              && Status.fromThrowable(error).getCode() != Status.Code.RESOURCE_EXHAUSTED) {
+          var failure = CallFailedException.of(null, error);
+          if (failure.isTimeout() && progress.isRecent()) {
+            // The node is only slow, or has frozen a moment ago.
+            nextProbe = Deadline.after(0);
+          } else if (failure.isRetryable() && failure.code() != Status.Code.RESOURCE_EXHAUSTED) {
+            // A node that refuses the probe is alive, and ends its waits itself if it must.
             pipelines.retire();
             waiting.forEach(attempt -> attempt.fail(error));
           }

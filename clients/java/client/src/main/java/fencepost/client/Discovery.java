@@ -202,7 +202,7 @@ final class Discovery {
       throw failures.stream()
           .min(
               Comparator.comparing(CallFailedException::isRetryable)
-                  .thenComparing(failure -> failure.code() != Status.Code.DEADLINE_EXCEEDED))
+                  .thenComparing(failure -> !failure.isTimeout()))
           .orElseGet(() -> new CallFailedException(Status.UNAVAILABLE, "no address is known"));
     }
     return members;

@@ -177,7 +177,7 @@ public final class FencepostClient implements AutoCloseable {
 
   private <Q, R> R callForTicket(Rpc<Q, R> rpc, Supplier<Q> request) throws InterruptedException {
     var call = new Call<>(rpc, request, Deadline.after(calls.timeoutMs));
-    call.isNewWork = true;
+    call.needsVerifiedCluster = true;
     return calls.run(call).response();
   }
 

@@ -14,6 +14,7 @@ final class Node {
 
   final String endpoint;
   final String address;
+  final Latency latency;
 
   /** Until when the router ignores hints to this node. */
   volatile Deadline avoided = Deadline.after(0);
@@ -35,6 +36,7 @@ final class Node {
    */
   private final List<Connection> replaced = new CopyOnWriteArrayList<>();
 
+  private final ReconnectLimit newWorkReconnects;
   private volatile Connection current;
   private Deadline reconnect = Deadline.after(0);
   private boolean closed;
@@ -43,6 +45,8 @@ final class Node {
     this.endpoint = endpoint;
     this.address = address;
     this.channels = channels;
+    latency = new Latency(channels.wallClock());
+    newWorkReconnects = new ReconnectLimit(channels.wallClock());
     current = new Connection(channels, endpoint, address);
   }
 
@@ -52,9 +56,14 @@ final class Node {
    */
   private synchronized Connection connection() {
     boolean failed = current.state() == ConnectivityState.TRANSIENT_FAILURE;
-    boolean mustReconnect = (failed || current.isSuspect()) && reconnect.hasPassed();
+    boolean isSuspect =
+        current.isSuspect() || (current.isSuspectForNewWork() && newWorkReconnects.allows());
+    boolean mustReconnect = (failed || isSuspect) && reconnect.hasPassed();
     if (!closed && (mustReconnect || current.hasOldCredentials())) {
       reconnect = Deadline.after(RECONNECT_MS);
+      if (isSuspect) {
+        newWorkReconnects.noteConnection();
+      }
       Connection old = current;
       var next = new Connection(channels, endpoint, address);
       replaced.add(old);
@@ -71,8 +80,13 @@ final class Node {
     }
   }
 
-  void suspectIfSilentSince(long nanos) {
-    current.suspectIfSilentSince(nanos);
+  void suspectIfSilentSince(long nanos, boolean forNewWork) {
+    current.suspectIfSilentSince(nanos, forNewWork);
+  }
+
+  /** Returns whether the node has just completed a call, and so is at worst slow. */
+  boolean completesCalls() {
+    return current.progress.isRecent() || replaced.stream().anyMatch(it -> it.progress.isRecent());
   }
 
   boolean isAt(String hostAndPort) {
@@ -101,6 +115,7 @@ final class Node {
 
   CompletableFuture<StatusResponse> status(long timeoutMs) {
     var attempt = statusAttempt(timeoutMs);
+    attempt.isNewWork = true;
     send(attempt, false);
     return attempt.response;
   }

@@ -34,6 +34,9 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   private static final Metadata.Key<byte[]> DETAILS =
       Metadata.Key.of("grpc-status-details-bin", Metadata.BINARY_BYTE_MARSHALLER);
 
+  /** Only its own responses count: behind a load balancer, other calls may reach another node. */
+  final Progress progress = new Progress();
+
   private final InstantSource wallClock;
   private final Runnable onResponse;
 
@@ -176,11 +179,16 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
     }
   }
 
-  /** Callers that always leave before their timeout would never notice a stream that is stuck. */
+  /**
+   * Callers that always leave before their timeout would never notice a stream that is stuck. One
+   * that completes other calls is only slow.
+   */
   private boolean seemsStuck() {
     unanswered.forEach(
         (id, attempt) -> {
-          if (attempt.response.isDone()) {
+          if (attempt.probeMs == 0 && progress.isRecent()) {
+            abandoned.remove(id);
+          } else if (attempt.response.isDone()) {
             abandoned.putIfAbsent(id, Moment.now(wallClock));
           }
         });

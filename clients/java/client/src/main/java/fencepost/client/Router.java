@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
@@ -32,6 +33,9 @@ final class Router {
 
   private static final Deadline PASSED = Deadline.after(0);
 
+  /** The node that follows another, and how many take turns. */
+  record Turn(Node next, int roundLength) {}
+
   /** The configured endpoints. */
   final List<Endpoint> endpoints;
 
@@ -49,6 +53,9 @@ final class Router {
 
   /** Null until a node has answered. */
   private final AtomicReference<Node> current = new AtomicReference<>();
+
+  /** The address in the newest hint. */
+  private volatile String leader = "";
 
   final Channels channels;
   private volatile Deadline failing = PASSED;
@@ -127,39 +134,58 @@ final class Router {
 
   /** Stays at the node that has answered, unless it names another as the leader. */
   void answered(Node node, ResponseHeader header) {
-    String leader = header.getLeader().getAddress();
-    current.set(
-        node.isAt(leader)
-            ? node
-            : nodes().stream()
-                .filter(
-                    other -> other.isAt(leader) && other.avoided.hasPassed() && other.isUsable())
-                .findFirst()
-                .orElse(node));
+    leader = header.getLeader().getAddress();
+    current.set(isLeader(node) ? node : usableLeader().orElse(node));
     failing = PASSED;
     endpoints.forEach(endpoint -> endpoint.refresh(LOOKUP_AGE_MS));
   }
 
-  /**
-   * Moves to the next node, and returns how many take turns. Calls that fail together move only
-   * once.
-   */
-  int failed(Node node, int failedRounds) {
+  boolean isLeader(Node node) {
+    return node.isAt(leader);
+  }
+
+  private Optional<Node> usableLeader() {
+    return nodes().stream()
+        .filter(node -> isLeader(node) && node.avoided.hasPassed() && node.isUsable())
+        .findFirst();
+  }
+
+  /** Leaves an overloaded node unless it is the leader, to which any other would only forward. */
+  void overloaded(Node node) {
+    if (!isLeader(node)) {
+      current.compareAndSet(node, usableLeader().orElseGet(() -> after(node).next));
+    }
+  }
+
+  /** Moves to the next node. Calls that fail together move only once. */
+  Turn failed(Node node, int failedRounds) {
     node.avoided = Deadline.after(AVOID_MS);
-    var ring = new ArrayList<>(nodes());
-    Collections.rotate(ring, -1 - ring.indexOf(node));
+    Turn turn = after(node);
+    List<Node> former = ringAfter(node).stream().filter(this::isOutdated).toList();
+    if (failedRounds >= OUTDATED_AFTER_ROUNDS && !former.isEmpty() && outdatedTurns.allows()) {
+      Node next = Collections.max(former, Comparator.comparing(other -> other.avoided.elapsedMs()));
+      turn = new Turn(next, turn.roundLength);
+    }
+    current.compareAndSet(node, turn.next);
+    return turn;
+  }
+
+  /** Returns the turn after that of a node, without moving any calls. */
+  Turn after(Node node) {
+    List<Node> ring = ringAfter(node);
     List<Node> former = ring.stream().filter(this::isOutdated).toList();
     if (former.size() < ring.size()) { // The members may have changed meanwhile.
       ring.removeAll(former);
     }
     List<Node> usable = ring.stream().filter(Node::isUsable).toList();
     List<Node> turns = usable.isEmpty() ? ring : usable;
-    Node next = turns.get(0);
-    if (failedRounds >= OUTDATED_AFTER_ROUNDS && !former.isEmpty() && outdatedTurns.allows()) {
-      next = Collections.max(former, Comparator.comparing(other -> other.avoided.elapsedMs()));
-    }
-    current.compareAndSet(node, next);
-    return turns.size() + (turns.contains(node) ? 0 : 1);
+    return new Turn(turns.get(0), turns.size() + (turns.contains(node) ? 0 : 1));
+  }
+
+  private List<Node> ringAfter(Node node) {
+    var ring = new ArrayList<>(nodes());
+    Collections.rotate(ring, -1 - ring.indexOf(node));
+    return ring;
   }
 
   /** Repeats the lookups until a node answers, also during a long attempt at an old address. */

@@ -96,6 +96,10 @@ record Rpc<Q, R>(
     return this == RENEW || this == RELEASE || this == WITHDRAW;
   }
 
+  boolean needsLeader() {
+    return this != STATUS && this != WATCH;
+  }
+
   boolean changesState() {
     return this == ACQUIRE || this == RESUME || this == ADMIT || followsAcquire();
   }

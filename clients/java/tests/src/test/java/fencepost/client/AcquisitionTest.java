@@ -244,7 +244,7 @@ class AcquisitionTest {
   }
 
   @Test
-  void singleRecallCausesNoWarning() throws Exception {
+  void singleRecallOfAnOlderNodeCausesNoWarning() throws Exception {
     // The time for a warning comes between the recall and the retry.
     var details = Map.of("effect", "unknown", "retry_after_ms", Long.toString(Calls.WARN_AFTER_MS));
     var recall = FakeCluster.error(Status.UNAVAILABLE, details);

@@ -2,6 +2,7 @@ package fencepost.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.v1.ClusterOuterClass.StatusRequest;
 import fencepost.v1.ClusterOuterClass.StatusResponse;
@@ -180,6 +181,24 @@ class MembersTest {
         };
     client.inspect("r");
     assertFalse(inspectedNodes().contains(0));
+  }
+
+  @Test
+  void overloadStartsNoSearchForMembers() throws Exception {
+    var client = clientAtLeader();
+    var usual = nodes.script;
+    var refusal =
+        FakeCluster.error(Status.RESOURCE_EXHAUSTED, "OVERLOADED", Map.of("retry_after_ms", "50"));
+    long before = statusCalls(0);
+    Deadline overload = Deadline.after(3_500);
+    nodes.script =
+        call ->
+            call.request() instanceof InspectRequest && !overload.hasPassed()
+                ? refusal
+                : usual.apply(call);
+    client.inspect("r");
+    // One request may stem from the start, when the leader was still unknown.
+    assertTrue(statusCalls(0) <= before + 1);
   }
 
   @Test

@@ -217,6 +217,30 @@ class PipelineTest {
   }
 
   @Test
+  void streamThatCompletesOtherCallsOutlivesATimeout() throws Exception {
+    while (true) {
+      cluster.advanceMs(1_000);
+      FakeStream stream = open();
+      Deadline excused = Deadline.after(500);
+      send(LONG_MS, 0).await();
+      stream.stuck = true;
+      assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(send(1, 0)));
+      connection.tick();
+      cluster.advanceMs(1_000); // The response to the abandoned operation is overdue.
+      connection.tick();
+      boolean wasInTime = !excused.hasPassed();
+      Attempt<?, ?> next = send(LONG_MS, 0);
+      if (wasInTime) {
+        assertTrue(next.isOnStream());
+        return;
+      }
+      next.response.cancel(false);
+      stream.end(Status.UNAVAILABLE.asException());
+      settle();
+    }
+  }
+
+  @Test
   void onlyFailuresOfTheNodeRetireTheStream() throws Exception {
     for (Status status : List.of(Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED)) {
       cluster.advanceMs(1_000);
@@ -314,6 +338,8 @@ class PipelineTest {
     FakeStream stream = open();
     stream.stuck = true;
     for (boolean answered : new boolean[] {true, false}) {
+      // A stream that has just completed a call counts as slow.
+      eventually(() -> !connection.progress.isRecent());
       send(LONG_MS, 0).response.cancel(false);
       tick();
       if (answered) {

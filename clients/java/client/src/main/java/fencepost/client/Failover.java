@@ -1,0 +1,139 @@
+package fencepost.client;
+
+import fencepost.client.Router.Turn;
+
+/**
+ * Decides where and when a call makes its next attempt.
+ *
+ * <p>All calls leave a node that has failed, and the client looks for new addresses and members. At
+ * a node that is only slow, this would add to the load. So new work stays there, and only an urgent
+ * call tries other nodes, on a detour of its own.
+ */
+final class Failover {
+  /** A node recalls no attempt in its first second. Repeating a much younger one could spin. */
+  private static final long RECALL_AGE_MIN_MS = 500;
+
+  /** For this long after the first failure of a call, a failover needs no budget. */
+  private static final long FREE_RETRIES_MS = 1_000;
+
+  /** Sends one call to another node, for as long as the others use {@code from}. */
+  record Detour(Node from, Node to, boolean isAfterRecall) {}
+
+  private final Router router;
+  private final Members members;
+
+  Failover(Router router, Members members) {
+    this.router = router;
+    this.members = members;
+  }
+
+  Node nodeFor(Call<?, ?> call) {
+    Node current = router.current();
+    if (call.detour != null && call.detour.from != current) {
+      call.detour = null;
+    }
+    return call.detour == null ? current : call.detour.to;
+  }
+
+  /** Returns whether the response to this call may move the other calls. */
+  static boolean mayMoveOthers(Call<?, ?> call) {
+    return call.detour == null || !(call.detour.isAfterRecall || call.detour.from.completesCalls());
+  }
+
+  /**
+   * Prepares the retry, and returns the pause before it, or -1 if the failure is final. The node is
+   * null if the call has failed before it chose one.
+   */
+  long afterFailure(Call<?, ?> call, Node node, CallFailedException failure) {
+    Attempt<?, ?> attempt = call.lastAttempt;
+    boolean isRecall = attempt != null && failure.isRecall();
+    boolean isSlow =
+        attempt != null && (failure.isOverload() || (failure.isTimeout() && node.completesCalls()));
+    if (isSlow && attempt.isNewWork) {
+      node.latency.note(Math.max(attempt.limit.elapsedMs(), Calls.ATTEMPT_MS));
+    }
+    if (!isSlow && !isRecall && !failure.isOverload()) {
+      members.noteFailure();
+    }
+    if (!call.retry.test(failure)) {
+      return -1;
+    }
+    call.needsBudget = !isRecall && needsBudget(call, failure);
+    if (isRecall) {
+      return afterRecall(call, node, failure);
+    }
+    if ((attempt != null && attempt.streamEnded) || failure.hadOldCredentials()) {
+      // Neither says that the node has failed: proxies also cut streams to healthy ones. A dead
+      // one refuses the retry immediately.
+      return 0;
+    }
+    int roundLength = isSlow ? atSlowNode(call, node, failure) : leave(call, node, failure);
+    return call.backoff.pauseAfter(failure, roundLength);
+  }
+
+  private static boolean needsBudget(Call<?, ?> call, CallFailedException failure) {
+    if (call.freeRetries == null) {
+      call.freeRetries = Deadline.after(FREE_RETRIES_MS);
+    }
+    return !call.isUrgent()
+        && (failure.isTimeout() || failure.isOverload() || call.freeRetries.hasPassed());
+  }
+
+  private long afterRecall(Call<?, ?> call, Node node, CallFailedException recall) {
+    call.detour = detour(node, true);
+    call.mayStream = call.lastAttempt.isOnStream();
+    if (call.lastAttempt.limit.elapsedMs() < RECALL_AGE_MIN_MS) {
+      return call.backoff.pauseAfter(recall, 1);
+    }
+    call.forgetOutage();
+    return 0;
+  }
+
+  /** Returns the length of a round. */
+  private int atSlowNode(Call<?, ?> call, Node node, CallFailedException failure) {
+    call.detour = null;
+    if (mustTryNext(call, node, failure)) {
+      Turn turn = router.after(node);
+      call.detour = detour(turn.next(), false);
+      return turn.roundLength();
+    }
+    if (failure.isOverload()) {
+      router.overloaded(node);
+    }
+    return router.nodes().size();
+  }
+
+  private boolean mustTryNext(Call<?, ?> call, Node node, CallFailedException failure) {
+    if (failure.isTimeout()) {
+      return call.isUrgent();
+    }
+    // A refusal names no leader, so a former one that is cut off could keep the call forever.
+    boolean mayBeCutOff =
+        router.isLeader(node) && call.backoff.failedRounds() > 0 && !node.completesCalls();
+    // Each node serves watches itself, and has its own limit for them.
+    return (call.isUrgent() && mayBeCutOff) || call.rpc == Rpc.WATCH;
+  }
+
+  /** Treats the node as failed, and returns the length of a round. */
+  private int leave(Call<?, ?> call, Node node, CallFailedException failure) {
+    // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
+    if (failure.isTimeout() && ++call.timeouts == 2) {
+      router.nodes().forEach(each -> each.suspectIfSilentSince(call.startNanos, !call.isUrgent()));
+    }
+    router.search();
+    if (node == null) {
+      return 1;
+    }
+    Turn turn = router.failed(node, call.backoff.failedRounds());
+    // A detour visits the remaining nodes before it returns to the slow one.
+    boolean continues =
+        call.detour != null && !call.detour.isAfterRecall && call.detour.from == router.current();
+    call.detour = continues ? detour(turn.next(), false) : null;
+    return turn.roundLength();
+  }
+
+  private Detour detour(Node to, boolean isAfterRecall) {
+    Node from = router.current();
+    return to == from ? null : new Detour(from, to, isAfterRecall);
+  }
+}

@@ -1,0 +1,22 @@
+package fencepost.client;
+
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+/**
+ * When a connection or a stream last completed a call that needs the leader. Other responses do not
+ * count, because a node that is cut off from its cluster sends them too.
+ */
+final class Progress {
+  private static final long RECENT_NANOS = MILLISECONDS.toNanos(500);
+
+  private volatile long completedNanos = System.nanoTime() - RECENT_NANOS;
+
+  void noteCompletion() {
+    completedNanos = System.nanoTime();
+  }
+
+  /** Returns whether a timeout now means that the node is slow, and not that it has failed. */
+  boolean isRecent() {
+    return System.nanoTime() - completedNanos < RECENT_NANOS;
+  }
+}

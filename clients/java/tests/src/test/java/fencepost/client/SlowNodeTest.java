@@ -1,0 +1,484 @@
+package fencepost.client;
+
+import static fencepost.client.FakeCluster.SILENCE;
+import static fencepost.client.FakeCluster.eventually;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.client.Call.Priority;
+import fencepost.v1.ClusterOuterClass.StatusRequest;
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
+import fencepost.v1.IssuerOuterClass.ListRequest;
+import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.RenewItem;
+import fencepost.v1.IssuerOuterClass.RenewRequest;
+import fencepost.v1.IssuerOuterClass.WatchRequest;
+import io.grpc.Status;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.stream.LongStream;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+
+/** Where and when calls are retried at a node that is slow, overloaded, or recalls a waiter. */
+@Timeout(120)
+class SlowNodeTest {
+  private static final long LONG_MS = 100_000;
+  private static final Throwable OVERLOADED =
+      FakeCluster.error(Status.RESOURCE_EXHAUSTED, "OVERLOADED", Map.of("retry_after_ms", "50"));
+  private static final Throwable NO_LEADER = FakeCluster.error(Status.UNAVAILABLE, Map.of());
+  private static final Throwable RECALL =
+      FakeCluster.error(
+          Status.UNAVAILABLE,
+          "UNKNOWN_OUTCOME",
+          Map.of("effect", "unknown", "retry_after_ms", "0"));
+
+  private FakeCluster cluster;
+
+  /** Has no timer, so it probes only while a test makes its ticks. */
+  private Calls calls;
+
+  private Node node;
+  private int here;
+  private int there;
+
+  @BeforeEach
+  void start() throws Exception {
+    cluster = new FakeCluster();
+    var options = ClientOptions.defaults().endpoints(cluster.address(0), cluster.address(1));
+    options.wallClock = cluster.clock();
+    calls = new Calls(options, options.endpoints, NetworkChannels.create(options));
+    nodeInUse();
+    for (Node each : calls.router.nodes()) {
+      each.status(LONG_MS).get();
+    }
+    here = nodeInUse();
+    there = 1 - here;
+    node = calls.router.current();
+    cluster.calls.clear();
+  }
+
+  @AfterEach
+  void stop() {
+    calls.close();
+    cluster.close();
+  }
+
+  private int nodeInUse() throws InterruptedException {
+    calls.inspect("r", Deadline.after(LONG_MS));
+    return cluster.lastNode(InspectRequest.class);
+  }
+
+  private void nameLeader(int leader) throws InterruptedException {
+    cluster.leader = cluster.address(leader);
+    nodeInUse();
+  }
+
+  private static Call<?, ?> newWork() {
+    return new Call<>(Rpc.LIST, ListRequest::getDefaultInstance, Deadline.after(LONG_MS));
+  }
+
+  private static Call<?, ?> renewal() {
+    return new Call<>(Rpc.RENEW, RenewRequest::getDefaultInstance, Deadline.after(LONG_MS))
+        .urgent(Calls.ATTEMPT_MS);
+  }
+
+  private static Call<?, ?> waiter() {
+    var request = AcquireRequest.newBuilder().setResource("r").setTtlMs(1).setWaitMs(LONG_MS);
+    var call = new Call<>(Rpc.ACQUIRE, request::build, Deadline.after(LONG_MS));
+    call.waits = true;
+    return call;
+  }
+
+  private CallFailedException fail(Call<?, ?> call) {
+    return assertThrows(CallFailedException.class, () -> calls.attempt(call));
+  }
+
+  private List<Integer> nodesOf(Class<?> type) {
+    return cluster.calls.stream()
+        .filter(call -> type.isInstance(call.request()))
+        .map(FakeCluster.Call::node)
+        .toList();
+  }
+
+  /** The first node gives this result for one type of request. */
+  private void answerHere(Class<?> type, Object result) {
+    cluster.script = call -> call.node() == here && type.isInstance(call.request()) ? result : null;
+  }
+
+  /** Runs steps while the node completes other calls. It starts again if the machine stalled. */
+  private void whileCompleting(Executable steps) throws Throwable {
+    while (true) {
+      var finished = new AtomicBoolean();
+      nodeInUse();
+      Deadline started = Deadline.after(400);
+      var load =
+          new FutureTask<>(
+              () -> {
+                boolean stalled = false;
+                for (Deadline gap = started; !finished.get(); ) {
+                  Deadline next = Deadline.after(400);
+                  calls.tick();
+                  calls.inspect("load", Deadline.after(LONG_MS));
+                  Thread.sleep(20);
+                  stalled |= gap.hasPassed();
+                  gap = next;
+                }
+                return stalled;
+              });
+      Threads.daemon("load", load).start();
+      try {
+        steps.execute();
+        return;
+      } catch (AssertionError e) {
+        finished.set(true);
+        if (!load.get()) {
+          throw e;
+        }
+      } finally {
+        finished.set(true);
+        load.get();
+      }
+      stop();
+      start();
+    }
+  }
+
+  private void assertNodeHasNotFailed() {
+    assertSame(node, calls.router.current());
+    assertTrue(node.avoided.hasPassed());
+    assertFalse(nodesOf(InspectRequest.class).contains(there));
+  }
+
+  /** Returns the timeout of the last attempt, without its grace period. */
+  private static long timeoutSeconds(Call<?, ?> call) {
+    Deadline limit = call.lastAttempt.limit;
+    return Math.round((limit.elapsedMs() + limit.remainingMs()) / 1_000.0);
+  }
+
+  @Test
+  void timeoutOfNewWorkIsFourTimesTheLatestAttemptForTenSeconds() {
+    var latency = new Latency(cluster.clock());
+    assertEquals(0, latency.timeoutMs());
+    latency.note(2_000);
+    assertEquals(5_000, latency.timeoutMs());
+    latency.note(300);
+    assertEquals(1_200, latency.timeoutMs());
+    cluster.advanceMs(10_000);
+    assertEquals(0, latency.timeoutMs());
+  }
+
+  @Test
+  void slowResponseLengthensTheTimeoutOfNewWorkOnly() throws Exception {
+    cluster.on(ListRequest.class, request -> after(500, null));
+    node.latency.note(LONG_MS);
+    Call<?, ?> work = newWork();
+    calls.run(work);
+    assertEquals(5, timeoutSeconds(work));
+    node.latency.note(0);
+    calls.run(newWork());
+    assertTrue(calls.router.current().latency.timeoutMs() >= 2_000);
+
+    node = calls.router.current();
+    node.latency.note(LONG_MS);
+    Call<?, ?> renewal = renewal();
+    calls.attempt(renewal);
+    assertEquals(1, timeoutSeconds(renewal));
+    Call<?, ?> waiter = waiter();
+    calls.attempt(waiter);
+    assertEquals(500, waiter.lastAttempt.probeMs);
+    assertEquals(5_000, node.latency.timeoutMs());
+  }
+
+  private static Object after(long ms, Object result) {
+    Threads.uninterruptibly(() -> eventually(Deadline.after(ms)::hasPassed));
+    return result;
+  }
+
+  @Test
+  void newWorkStaysAtANodeThatCompletesOtherCalls() throws Throwable {
+    whileCompleting(
+        () -> {
+          var connections = List.copyOf(cluster.connections);
+          answerHere(ListRequest.class, SILENCE);
+          Call<?, ?> work = newWork();
+          assertTrue(fail(work).isTimeout());
+          assertTrue(work.needsBudget);
+          cluster.script = call -> null;
+          calls.run(work);
+          assertEquals(List.of(here, here), nodesOf(ListRequest.class));
+          assertNodeHasNotFailed();
+          assertTrue(connections.containsAll(cluster.connections));
+        });
+  }
+
+  @Test
+  void newWorkLeavesANodeThatAnswersOnlyStatus() throws Exception {
+    answerHere(ListRequest.class, SILENCE);
+    var work = new FutureTask<>(() -> calls.run(newWork()));
+    Threads.daemon("work", work).start();
+    while (!work.isDone()) {
+      node.status(LONG_MS).get();
+      Thread.sleep(20);
+    }
+    assertEquals(there, nodesOf(ListRequest.class).get(1));
+  }
+
+  @Test
+  void renewalAndCleanupLeaveASlowNodeWithoutMovingOtherCalls() throws Throwable {
+    whileCompleting(
+        () -> {
+          answerHere(RenewRequest.class, SILENCE);
+          Call<?, ?> renewal = renewal();
+          calls.run(renewal);
+          assertFalse(renewal.needsBudget);
+          assertEquals(List.of(here, there), nodesOf(RenewRequest.class));
+
+          answerHere(ReleaseRequest.class, SILENCE);
+          var job = CleanupJob.release(RenewItem.getDefaultInstance(), Deadline.after(0), LONG_MS);
+          Executable release = () -> job.attempt(calls, new Backoff(Calls.ATTEMPT_MS), job.end);
+          assertThrows(CallFailedException.class, release);
+          release.execute();
+          assertEquals(List.of(here, there), nodesOf(ReleaseRequest.class));
+          assertNodeHasNotFailed();
+        });
+  }
+
+  @Test
+  void waiterOutlastsProbesThatTimeOutUntilItsNodeCompletesNoCalls() throws Throwable {
+    whileCompleting(
+        () -> {
+          cluster.script =
+              call ->
+                  call.node() == here && !(call.request() instanceof InspectRequest)
+                      ? SILENCE
+                      : null;
+          Threads.daemon("waiter", new FutureTask<>(() -> calls.run(waiter()))).start();
+          eventually(
+              () ->
+                  cluster.requests(StatusRequest.class).size() >= 3
+                      || nodesOf(AcquireRequest.class).size() > 1);
+          assertEquals(List.of(here), nodesOf(AcquireRequest.class));
+        });
+    eventually(
+        () -> {
+          calls.tick();
+          return nodesOf(AcquireRequest.class).contains(there);
+        });
+  }
+
+  @Test
+  void overloadedLeaderKeepsItsCallsAndGivesThemMoreTime() throws Exception {
+    nameLeader(here);
+    answerHere(ListRequest.class, OVERLOADED);
+    Call<?, ?> work = newWork();
+    for (int i = 0; i < 3; i++) {
+      fail(work);
+      assertTrue(work.pauseMs >= 50 && work.needsBudget);
+    }
+    assertTrue(timeoutSeconds(work) >= 4);
+    assertEquals(List.of(here, here, here), nodesOf(ListRequest.class));
+    assertNodeHasNotFailed();
+  }
+
+  @Test
+  void pauseAfterOverloadHasJitter() {
+    var refusal = CallFailedException.of(null, OVERLOADED);
+    var pauses = LongStream.range(0, 100).map(i -> new Backoff(1).pauseAfter(refusal, 1));
+    var range = pauses.summaryStatistics();
+    assertTrue(range.getMin() >= 50 && range.getMax() > range.getMin());
+  }
+
+  @Test
+  void overloadedFollowerIsLeftButHasNotFailed() throws Exception {
+    answerHere(ListRequest.class, OVERLOADED);
+    calls.run(newWork());
+    assertEquals(List.of(here, there), nodesOf(ListRequest.class).subList(0, 2));
+    assertTrue(node.avoided.hasPassed());
+  }
+
+  @Test
+  void overloadedFollowerIsLeftForTheLeaderRatherThanTheNextNode() {
+    try (var more = new FakeCluster()) {
+      var addresses = List.of(cluster.address(0), cluster.address(1), more.address(0));
+      var channels = NetworkChannels.create(ClientOptions.defaults());
+      var router = new Router(addresses, channels, null, null);
+      Node follower = router.nodes().get(0);
+      Node leader = router.nodes().get(2);
+      cluster.leader = leader.address;
+      leader.avoided = Deadline.after(LONG_MS);
+      router.answered(follower, cluster.header(0));
+      leader.avoided = Deadline.after(0);
+      router.overloaded(follower);
+      router.close();
+      assertSame(leader, router.current());
+    }
+  }
+
+  @Test
+  void renewalLeavesAnOverloadedLeaderThatCompletesNoCalls() throws Exception {
+    nameLeader(here);
+    eventually(() -> !node.completesCalls());
+    answerHere(RenewRequest.class, OVERLOADED);
+    calls.run(renewal());
+    assertEquals(List.of(here, here, here, there), nodesOf(RenewRequest.class).subList(0, 4));
+  }
+
+  @Test
+  void watchLeavesAnOverloadedLeader() throws Exception {
+    nameLeader(here);
+    cluster.on(WatchRequest.class, request -> OVERLOADED);
+    var watch = new Call<>(Rpc.WATCH, WatchRequest::getDefaultInstance, Deadline.after(LONG_MS));
+    fail(watch);
+    fail(watch);
+    assertEquals(List.of(here, there), nodesOf(WatchRequest.class));
+    assertNodeHasNotFailed();
+  }
+
+  @Test
+  void failoverNeedsTheBudgetOnlyAfterASecond() throws Exception {
+    cluster.script = call -> NO_LEADER;
+    Call<?, ?> work = newWork();
+    Call<?, ?> renewal = renewal();
+    Call<?, ?> cleanup = newWork();
+    cleanup.priority = Priority.CLEANUP;
+    assertTrue(fail(work).isTimeout() || !work.needsBudget);
+    fail(renewal);
+    fail(cleanup);
+    eventually(Deadline.after(1_000)::hasPassed);
+    List.of(work, renewal, cleanup).forEach(this::fail);
+    assertTrue(work.needsBudget);
+    assertFalse(renewal.needsBudget || cleanup.needsBudget);
+  }
+
+  @Test
+  void waiterNeedsTheBudgetOnlyWhileItCannotHaveAPosition() {
+    Call<?, ?> waiter = waiter();
+    cluster.on(AcquireRequest.class, request -> OVERLOADED);
+    fail(waiter);
+    assertTrue(waiter.needsBudget);
+    cluster.on(AcquireRequest.class, request -> Status.UNAVAILABLE.asException());
+    fail(waiter);
+    cluster.on(AcquireRequest.class, request -> OVERLOADED);
+    fail(waiter);
+    assertFalse(waiter.needsBudget);
+  }
+
+  /** Empties a budget, and returns how many retries it had. */
+  private static int drain(RetryBudget budget) {
+    int retries = 0;
+    while (budget.takeOrPauseMs(newWork()) == 0) {
+      retries++;
+    }
+    return retries;
+  }
+
+  @Test
+  void completedCallsAndTimeRefillTheBudget() throws Exception {
+    Deadline since = Deadline.after(0);
+    int full = drain(calls.budget);
+    assertTrue(full >= 100 && full <= 101 + since.elapsedMs() / 200);
+    for (int i = 0; i < 30; i++) {
+      nodeInUse();
+    }
+    assertTrue(drain(calls.budget) >= 30);
+    eventually(() -> drain(calls.budget) > 0);
+  }
+
+  @Test
+  void emptyBudgetAllowsOneAttemptInTheLastSecond() {
+    var budget = new RetryBudget();
+    var late = new Call<>(Rpc.LIST, ListRequest::getDefaultInstance, Deadline.after(1_000));
+    while (!late.hadLastChance) {
+      assertEquals(0, budget.takeOrPauseMs(late));
+    }
+    long pauseMs;
+    do {
+      pauseMs = budget.takeOrPauseMs(late);
+    } while (pauseMs == 0);
+    assertTrue(pauseMs >= 250 && pauseMs <= 500);
+  }
+
+  @Test
+  void emptyBudgetSlowsRetriesButEndsNoCall() throws Exception {
+    cluster.on(ListRequest.class, request -> OVERLOADED);
+    Deadline since = Deadline.after(0);
+    drain(calls.budget);
+    var works =
+        Stream.generate(() -> new FutureTask<>(() -> calls.run(newWork()))).limit(20).toList();
+    works.forEach(work -> Threads.daemon("work", work).start());
+    eventually(() -> nodesOf(ListRequest.class).size() >= works.size() + 10);
+    int retries = nodesOf(ListRequest.class).size() - works.size();
+    assertTrue(retries <= 1 + since.elapsedMs() / 200, retries + " retries");
+    cluster.script = call -> null;
+    for (var work : works) {
+      work.get();
+    }
+  }
+
+  @Test
+  void recallIsRepeatedAtOnceOnTheSameStream() throws Exception {
+    cluster.onStream = stream -> {};
+    Call<?, ?> waiter;
+    do {
+      waiter = waiter();
+      calls.run(waiter);
+    } while (!waiter.lastAttempt.isOnStream());
+    cluster.on(AcquireRequest.class, request -> after(500, RECALL));
+    waiter = waiter();
+    waiter.warning = Deadline.after(0);
+    assertFalse(fail(waiter).isOutage());
+    assertEquals(0, waiter.pauseMs);
+    assertFalse(waiter.needsBudget || waiter.warning.hasPassed());
+    cluster.script = call -> null;
+    calls.attempt(waiter);
+    assertTrue(waiter.lastAttempt.isOnStream());
+    assertEquals(1, cluster.streams.size());
+    assertNodeHasNotFailed();
+  }
+
+  @Test
+  void recalledWaiterStaysAtANodeThatTheOtherCallsHaveLeft() throws Exception {
+    Node other = calls.router.after(node).next();
+    cluster.on(
+        AcquireRequest.class,
+        request -> {
+          calls.router.overloaded(node);
+          return RECALL;
+        });
+    Call<?, ?> waiter = waiter();
+    fail(waiter);
+    cluster.script = call -> null;
+    calls.attempt(waiter);
+    assertEquals(List.of(here, here), nodesOf(AcquireRequest.class));
+    assertSame(other, calls.router.current());
+  }
+
+  @Test
+  void recallThatComesTooSoonIsRepeatedAfterAPause() {
+    cluster.on(AcquireRequest.class, request -> RECALL);
+    Call<?, ?> waiter = waiter();
+    fail(waiter);
+    assertTrue(waiter.pauseMs > 0 || waiter.lastAttempt.limit.elapsedMs() >= 500);
+    assertNodeHasNotFailed();
+  }
+
+  @Test
+  void recallOfAnOlderNodeIsAFailure() throws Exception {
+    var details = Map.of("effect", "unknown");
+    answerHere(
+        AcquireRequest.class, FakeCluster.error(Status.UNAVAILABLE, "UNKNOWN_OUTCOME", details));
+    calls.run(waiter());
+    assertEquals(List.of(here, there), nodesOf(AcquireRequest.class));
+  }
+}
