@@ -17,7 +17,7 @@ use crate::clock;
 /// The interval of the timer. The kernel stops a node with a CPU limit for a part of each 100 ms, and a tick must fall into it.
 const TICK: Duration = Duration::from_millis(25);
 
-/// A tick that is later than this makes the node late. A commit takes several such delays.
+/// Two ticks within [`LATE_FOR`] that are later than this make the node late. A single one also happens on a healthy machine.
 const DELAY_MAX: Duration = Duration::from_millis(25);
 
 /// Timers are rounded to milliseconds, so even an idle node has this delay.
@@ -40,6 +40,8 @@ struct Times {
     start: Instant,
     /// When the next tick is too late.
     overdue_at: AtomicU64,
+    /// Until when a further late tick is a repetition.
+    suspect_until: AtomicU64,
     late_until: AtomicU64,
     total: AtomicU64,
     is_short_of_cpu: AtomicBool,
@@ -50,6 +52,7 @@ impl Lateness {
         Lateness(Arc::new(Times {
             start: clock::now(),
             overdue_at: AtomicU64::new(u64::MAX),
+            suspect_until: AtomicU64::new(0),
             late_until: AtomicU64::new(0),
             total: AtomicU64::new(0),
             is_short_of_cpu: AtomicBool::new(false),
@@ -76,7 +79,10 @@ impl Lateness {
         let excess = micros(delay.saturating_sub(DELAY_NORMAL));
         self.0.total.fetch_add(excess, Ordering::Relaxed);
         if delay > DELAY_MAX {
-            self.record_late(now);
+            let until = self.moment(now + LATE_FOR);
+            if self.moment(now) < self.0.suspect_until.swap(until, Ordering::Relaxed) {
+                self.record_late(now);
+            }
         }
     }
 
@@ -86,11 +92,14 @@ impl Lateness {
         self.0.late_until.store(until, Ordering::Relaxed);
     }
 
-    /// Whether a tick was late recently, or is still waiting behind other tasks.
+    /// Whether ticks were late repeatedly, and the last one recently.
     pub(crate) fn is_late(&self, now: Instant) -> bool {
-        let now = self.moment(now);
-        now < self.0.late_until.load(Ordering::Relaxed)
-            || now > self.0.overdue_at.load(Ordering::Relaxed)
+        self.moment(now) < self.0.late_until.load(Ordering::Relaxed)
+    }
+
+    /// Whether the next tick is late, and still waits behind other tasks.
+    pub(crate) fn is_overdue(&self, now: Instant) -> bool {
+        self.moment(now) > self.0.overdue_at.load(Ordering::Relaxed)
     }
 
     /// The sum of all delays. Its rate is the share of the time in which a task that was due could not run.
@@ -121,18 +130,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_late_from_an_overdue_tick_until_a_second_after_it() {
+    fn a_node_is_late_for_a_second_after_repeated_late_ticks() {
         let (lateness, start) = (Lateness::new(), clock::now());
         let at = |ms| start + Duration::from_millis(ms);
-        assert!(!lateness.is_late(at(100)), "no timer runs");
-        lateness.expect_tick(at(100));
-        assert!(!lateness.is_late(at(120)));
-        assert!(lateness.is_late(at(130)));
-        lateness.record_tick(at(100), at(172));
-        lateness.expect_tick(at(2_000));
-        assert!(lateness.is_late(at(1_100)));
-        assert!(!lateness.is_late(at(1_200)));
-        assert_eq!(lateness.total(), Duration::from_millis(70));
+        for (due, is_late) in [(100, false), (2_000, false), (2_500, true)] {
+            lateness.record_tick(at(due), at(due + 72));
+            assert_eq!(lateness.is_late(at(due + 1_000)), is_late, "{due}");
+            assert!(!lateness.is_late(at(due + 1_100)));
+        }
+        assert_eq!(lateness.total(), 3 * Duration::from_millis(70));
+    }
+
+    #[test]
+    fn a_tick_is_overdue_before_its_task_runs() {
+        let (lateness, due) = (Lateness::new(), clock::now());
+        assert!(!lateness.is_overdue(due + LATE_FOR), "no timer runs");
+        lateness.expect_tick(due);
+        assert!(!lateness.is_overdue(due + DELAY_MAX / 2));
+        assert!(lateness.is_overdue(due + DELAY_MAX * 2));
     }
 
     #[test]
@@ -140,7 +155,6 @@ mod tests {
         let (lateness, due) = (Lateness::new(), clock::now());
         let now = due + Duration::from_millis(1);
         lateness.record_tick(due, now);
-        assert!(!lateness.is_late(now));
         assert_eq!(lateness.total(), Duration::ZERO);
     }
 }

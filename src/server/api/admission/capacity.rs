@@ -31,7 +31,7 @@ pub(in crate::api) struct TurnRequest<'a> {
     pub(in crate::api) caller: &'a str,
     /// `None` for a call that another node has forwarded.
     pub(in crate::api) client: Option<IpAddr>,
-    /// `None` like `client`.
+    /// The connection in whose backlog the call counts while it waits for its turn.
     pub(in crate::api) connection: Option<&'a ConnectionLoad>,
     pub(in crate::api) priority: Priority,
     pub(in crate::api) received_at: Instant,

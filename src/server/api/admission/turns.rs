@@ -432,7 +432,10 @@ mod tests {
         let take = |term| {
             turns.take(
                 caller,
-                Step::Forward { term },
+                Step::Forward {
+                    term,
+                    is_late: false,
+                },
                 Priority::Normal,
                 clock::now(),
             )

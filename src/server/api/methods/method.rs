@@ -18,6 +18,9 @@ use crate::{
     waits::WaitHandle,
 };
 
+/// To list this many items takes about as much CPU time as an ordinary call.
+const ITEMS_PER_CALL: usize = 64;
+
 /// The generated part of a [`Method`]. Only the table in `services.rs` implements this, so a method that is missing there does
 /// not compile.
 #[diagnostic::on_unimplemented(
@@ -80,9 +83,17 @@ pub(in crate::api) trait Method: Declared + Send + Sync + 'static {
         execution: Execution<'_>,
     ) -> impl Future<Output = Result<Self::Response, CallError>> + Send;
 
+    /// The most items in the response, if it is a page of a list.
+    fn page_size(_validated: &Self::Validated) -> usize {
+        0
+    }
+
     /// Returns the priority and the weight of the call in the fair queue. An ordinary call has the weight 1.
-    fn turn(_backend: &Backend, _validated: &Self::Validated) -> (Priority, usize) {
-        (Self::PRIORITY, 1)
+    fn turn(_backend: &Backend, validated: &Self::Validated) -> (Priority, usize) {
+        (
+            Self::PRIORITY,
+            1 + Self::page_size(validated) / ITEMS_PER_CALL,
+        )
     }
 
     /// Registers a wait before the leader is asked, so that its result in the log is not missed.

@@ -77,7 +77,8 @@ impl LeaderRouter {
         let call = TurnRequest {
             caller: context.caller,
             client: context.origin.client,
-            connection: context.origin.load(),
+            // A library may start thousands of waiters together, and its claims and probes must still be read.
+            connection: context.origin.load().filter(|_| waiting.is_none()),
             priority,
             received_at: context.received_at,
             deadline: context.deadline,

@@ -1,7 +1,7 @@
 //! What the API tells the port about the calls of a connection.
 
 use std::{
-    sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    sync::atomic::{AtomicU64, AtomicUsize, Ordering},
     task::{Context, Poll},
 };
 
@@ -14,25 +14,24 @@ pub(super) const BACKLOG_MAX: usize = 256;
 /// The caller of the connections that have not made a call yet.
 const UNKNOWN_CALLER: u64 = 0;
 
+/// The caller of the connections on which a proxy mixes callers. The backlog of one must not stop the others.
+const SEVERAL_CALLERS: u64 = 1;
+
 /// The caller of a connection, and its calls that wait for their turn.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionLoad {
     caller: AtomicU64,
-    /// A proxy sends the calls of several callers. The backlog of one must not stop the others.
-    is_mixed: AtomicBool,
     backlog: AtomicUsize,
     reader: AtomicWaker,
 }
 
 impl ConnectionLoad {
-    /// `caller` is the same number for all connections of a caller.
+    /// `caller` is the same hash for all connections of a caller.
     pub(crate) fn record_caller(&self, caller: u64) {
-        let previous = self.caller();
-        if previous != caller {
-            self.caller.store(caller, Ordering::Relaxed);
-            if previous != UNKNOWN_CALLER {
-                self.is_mixed.store(true, Ordering::Relaxed);
-            }
+        match self.caller() {
+            UNKNOWN_CALLER => self.caller.store(caller, Ordering::Relaxed),
+            known if known == caller => {}
+            _ => self.caller.store(SEVERAL_CALLERS, Ordering::Relaxed),
         }
     }
 
@@ -49,7 +48,7 @@ impl ConnectionLoad {
     pub(super) fn poll_short_backlog(&self, context: &Context<'_>) -> Poll<()> {
         self.reader.register(context.waker());
         let is_short = self.backlog.load(Ordering::SeqCst) < BACKLOG_MAX;
-        match is_short || self.is_mixed.load(Ordering::Relaxed) {
+        match is_short || self.caller() == SEVERAL_CALLERS {
             true => Poll::Ready(()),
             false => Poll::Pending,
         }

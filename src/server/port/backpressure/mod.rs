@@ -5,8 +5,8 @@
 //!
 //! - All connections read freely from one *allowance* of bytes. When it is used up, a connection with data waits for a turn.
 //! - One task hands out turns, after it has let the tasks run that are ready. So Raft and the calls in progress go first.
-//!   It also renews the allowance, unless the node is [late](crate::lateness).
-//! - Callers get turns in rotation, however many connections they have. All TLS handshakes count as one caller ([`queue`]).
+//!   It renews the allowance once no connection waits, unless the node is [late](crate::lateness).
+//! - Callers get turns in rotation, however many connections they have. All new TLS handshakes count as one caller ([`queue`]).
 //! - While the node is late, a connection gets no turn as long as many of its calls wait for their turn in the API ([`load`]).
 //!
 //! The peer port has no backpressure. A late leader asks its followers to forward fewer calls instead.
@@ -40,7 +40,7 @@ const ALLOWANCE_BYTES: isize = 32 << 10;
 const TURN_BYTES: usize = 4 << 10;
 
 /// The turns that are handed out together if the node is on time, if it is late but has nothing else to do, and otherwise.
-const TURNS_ON_TIME: usize = 16;
+const TURNS_ON_TIME: usize = 32;
 const TURNS_WHEN_IDLE: usize = 4;
 const TURNS_WHEN_BUSY: usize = 1;
 
@@ -77,7 +77,8 @@ impl Backpressure {
     }
 
     fn is_late(&self) -> bool {
-        self.0.lateness.is_late(clock::now())
+        let (lateness, now) = (&self.0.lateness, clock::now());
+        lateness.is_late(now) || lateness.is_overdue(now)
     }
 
     fn request_turn(&self, group: Group) -> oneshot::Receiver<()> {
@@ -95,16 +96,17 @@ impl Backpressure {
     async fn hand_out_turns(self) {
         loop {
             let is_idle = let_others_run().await;
-            let turns = if !self.is_late() {
-                self.0.allowance.store(ALLOWANCE_BYTES, Ordering::Relaxed);
-                TURNS_ON_TIME
-            } else if is_idle {
-                TURNS_WHEN_IDLE
-            } else {
-                TURNS_WHEN_BUSY
+            let is_late = self.is_late();
+            let turns = match (is_late, is_idle) {
+                (false, _) => TURNS_ON_TIME,
+                (true, true) => TURNS_WHEN_IDLE,
+                (true, false) => TURNS_WHEN_BUSY,
             };
             let mut queue = self.lock();
             if !queue.as_mut().is_some_and(|queue| queue.start(turns)) {
+                if !is_late {
+                    self.0.allowance.store(ALLOWANCE_BYTES, Ordering::Relaxed);
+                }
                 *queue = None;
                 return;
             }
@@ -134,6 +136,7 @@ async fn let_others_run() -> bool {
 pub(super) struct ReadTurns {
     port: Backpressure,
     load: Arc<ConnectionLoad>,
+    handshake_group: Group,
     requested: Option<oneshot::Receiver<()>>,
     /// What remains of the current turn.
     bytes_left: usize,
@@ -144,6 +147,7 @@ impl ReadTurns {
         ReadTurns {
             port,
             load,
+            handshake_group: Group::NewHandshakes,
             requested: None,
             bytes_left: 0,
         }
@@ -182,9 +186,10 @@ impl ReadTurns {
     /// Ready if a handshake may take its next step.
     pub(super) fn poll_handshake_step(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if self.needs_turn() {
-            self.requested = Some(self.port.request_turn(Group::Handshakes));
+            self.requested = Some(self.port.request_turn(self.handshake_group));
         }
         ready!(self.poll_turn(context));
+        self.handshake_group = Group::BegunHandshakes;
         self.record_read(TURN_BYTES);
         Poll::Ready(())
     }

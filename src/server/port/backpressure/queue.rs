@@ -7,9 +7,10 @@ use tokio::sync::oneshot;
 /// Connections that share their turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Group {
-    /// The newest goes first. Its client is the least likely to have given up, and a handshake that has begun is finished
-    /// before an older one begins.
-    Handshakes,
+    /// The newest goes first, because its client is the least likely to have given up.
+    NewHandshakes,
+    /// In the order of their requests. Among new ones, a flood would bury them, and waste their first step.
+    BegunHandshakes,
     /// The connections of one caller, in the order of their requests.
     Caller(u64),
 }
@@ -45,8 +46,8 @@ impl TurnQueue {
             && let Entry::Occupied(mut requests) = self.requests.entry(group)
         {
             let next = match group {
-                Group::Handshakes => requests.get_mut().pop_back(),
-                Group::Caller(_) => requests.get_mut().pop_front(),
+                Group::NewHandshakes => requests.get_mut().pop_back(),
+                Group::BegunHandshakes | Group::Caller(_) => requests.get_mut().pop_front(),
             };
             if next.is_some_and(|start| start.send(()).is_ok()) {
                 count -= 1;
@@ -84,16 +85,16 @@ mod tests {
     }
 
     #[test]
-    fn handshakes_count_as_one_caller_and_the_newest_goes_first() {
-        let (new, caller) = (Group::Handshakes, Group::Caller(1));
+    fn new_handshakes_count_as_one_caller_and_the_newest_goes_first() {
+        let (new, caller) = (Group::NewHandshakes, Group::Caller(1));
         assert_eq!(order(&[new, new, new, caller]), [2, 3, 1, 0]);
     }
 
     #[test]
     fn withdrawn_requests_take_neither_turns_nor_memory() {
         let mut queue = TurnQueue::default();
-        (0..1_000).for_each(|_| drop(queue.push(Group::Handshakes)));
-        assert_eq!(queue.requests[&Group::Handshakes].len(), 1);
+        (0..1_000).for_each(|_| drop(queue.push(Group::NewHandshakes)));
+        assert_eq!(queue.requests[&Group::NewHandshakes].len(), 1);
         let mut turn = queue.push(Group::Caller(1));
         assert!(!queue.start(1));
         assert!(turn.try_recv().is_ok());

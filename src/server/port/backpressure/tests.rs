@@ -62,7 +62,8 @@ async fn a_connection_without_data_asks_for_no_turn() {
 async fn each_step_of_a_handshake_takes_a_turn() {
     let mut turns = connection(true);
     let mut context = Context::from_waker(Waker::noop());
-    for _ in 0..2 {
+    for group in [Group::NewHandshakes, Group::BegunHandshakes] {
+        assert_eq!(turns.handshake_group, group);
         assert!(turns.poll_handshake_step(&mut context).is_pending());
         poll_fn(|context| turns.poll_handshake_step(context)).await;
     }
@@ -85,7 +86,7 @@ async fn a_late_node_does_not_read_behind_the_backlog_of_one_caller() {
     for (is_late, callers, is_read) in [(true, 1, false), (true, 2, true), (false, 1, true)] {
         let mut turns = connection(is_late);
         let load = Arc::clone(&turns.load);
-        (1..=callers).for_each(|caller| load.record_caller(caller));
+        (0..callers).for_each(|caller| load.record_caller(100 + caller));
         let mut backlog: Vec<_> = (0..BACKLOG_MAX).map(|_| load.queue_call()).collect();
         assert_eq!(try_read(&mut turns), Poll::Pending);
         assert_eq!(turns.requested.is_some(), is_read);

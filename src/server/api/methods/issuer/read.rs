@@ -64,6 +64,10 @@ impl Method for List {
         validate::list(request)
     }
 
+    fn page_size(validated: &Self::Validated) -> usize {
+        validated.page_size
+    }
+
     async fn execute(
         backend: &Backend,
         validated: &ValidatedList,

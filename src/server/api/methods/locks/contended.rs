@@ -48,6 +48,10 @@ impl Method for ListContended {
         })
     }
 
+    fn page_size(validated: &Self::Validated) -> usize {
+        validated.page_size
+    }
+
     async fn execute(
         backend: &Backend,
         validated: &ValidatedContended,

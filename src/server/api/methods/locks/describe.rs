@@ -67,6 +67,10 @@ impl Method for Describe {
         })
     }
 
+    fn page_size(validated: &Self::Validated) -> usize {
+        validated.page_size
+    }
+
     async fn execute(
         backend: &Backend,
         validated: &ValidatedDescribe,

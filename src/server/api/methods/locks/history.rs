@@ -56,6 +56,10 @@ impl Method for History {
         })
     }
 
+    fn page_size(validated: &Self::Validated) -> usize {
+        validated.page_size
+    }
+
     async fn execute(
         backend: &Backend,
         wanted: &ValidatedHistory,

@@ -29,6 +29,10 @@ impl Method for ListLocks {
         validate::list_by_name(&request.prefix, request.page_size, &request.page_token)
     }
 
+    fn page_size(validated: &Self::Validated) -> usize {
+        validated.page_size
+    }
+
     async fn execute(
         backend: &Backend,
         validated: &ValidatedList,
