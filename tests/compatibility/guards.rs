@@ -4,6 +4,7 @@
 //! `tests/guards` has the tests of records that need a server.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
     path::Path,
     time::{Duration, UNIX_EPOCH},
@@ -190,6 +191,24 @@ async fn todays_undo_script_removes_all_objects() {
         let names = sqlx::query_scalar("SELECT name FROM sqlite_schema WHERE tbl_name <> 'calls'");
         let names: Vec<String> = names.fetch_all(&pool).await.unwrap();
         assert_eq!(names, ["accounts"]);
+    }
+}
+
+/// Scripts find the trigger and the function of an earlier one by their names.
+#[test]
+fn todays_scripts_name_the_objects_of_the_idle_timeout() {
+    let line =
+        "guard sql --dialect postgres --guard-table fencing_marks --no-triggers --idle-timeout 5m";
+    let shell = Shell::new(binary::path());
+    let today = [shell.text(line), shell.text(&format!("{line} --undo"))];
+    for script in recorded("idle-timeout.sql") {
+        let released = read(&script);
+        let words = released.split(|it: char| it != '_' && !it.is_ascii_alphanumeric());
+        let names: BTreeSet<_> = words.filter(|it| it.contains("fencepost_")).collect();
+        assert_eq!(names.len(), 2, "{names:?}");
+        for name in names {
+            assert!(today.iter().all(|it| it.contains(name)), "{name}");
+        }
     }
 }
 

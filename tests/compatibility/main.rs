@@ -7,6 +7,7 @@ mod data_directories;
 mod guards;
 mod interface;
 mod join;
+mod known_cluster;
 mod recorded_cluster;
 mod shell;
 

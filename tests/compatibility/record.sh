@@ -43,6 +43,11 @@ if "$binary" cluster init --help &>/dev/null; then
     "$binary" cluster init --issuer prod --days 36500 --dir "$work/prod" {a,b,c}.test >/dev/null
     tar -czf "$work/record/cluster-directory.tar.gz" -C "$work" prod
 fi
+# Releases before 0.1.6 have no idle timeout, and remember no cluster. The same options as in guards.rs.
+if [[ $("$binary" guard sql --help) == *--idle-timeout* ]]; then
+    "$binary" guard sql --dialect postgres --guard-table fencing_marks --no-triggers --idle-timeout 5m >"$work/record/idle-timeout.sql"
+    ./record-known-cluster.sh "$binary" "$network.3" "$work/record/known-cluster.tar.gz"
+fi
 
 tests=(interface::)
 # The first release has no access control, and its nodes do not talk to later ones.
