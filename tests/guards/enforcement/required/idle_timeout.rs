@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fencepost_guards::enforcement::IdleTimeoutScript;
+use fencepost_testing::releases::recorded;
 
 use super::*;
 
@@ -203,4 +204,25 @@ async fn the_owner_of_the_marks_changes_the_timeout_and_writers_need_no_privileg
     session
         .fails_with(&first, "another role owns the function")
         .await;
+}
+
+#[tokio::test]
+async fn todays_scripts_change_and_remove_the_timeout_of_each_release() {
+    for path in recorded("idle-timeout.sql") {
+        let released = std::fs::read_to_string(path).unwrap();
+        let (_database, mut session) = database(&[&fence("kept")]).await;
+        for (script, timeout) in [
+            (&released, "5min"),
+            // A trigger that is left from the release would keep its shorter timeout.
+            (&idle(MARKS, 7).apply(), "7min"),
+            (&released, "5min"),
+            (&idle(MARKS, 5).undo(), "0"),
+        ] {
+            session.all(&[script]).await;
+            assert_eq!(session.timeout_after(&fence("a")).await, timeout);
+        }
+        assert!(session.objects().await.is_empty());
+        let marks = session.rows("SELECT count(*) FROM fencing_marks").await;
+        assert_eq!(marks, ["2"]);
+    }
 }
