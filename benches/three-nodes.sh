@@ -18,10 +18,13 @@ start_cluster() {
     local n
     rm -rf data-*
     nodes=()
-    for n in 1 2 3; do
-        "$@" --node-id $n --data-dir data-$n --issuer bench \
-            --listen 127.0.0.1:2710$n --peer-listen 127.0.0.1:2720$n --http-listen 127.0.0.1:2730$n \
-            --peers 1=127.0.0.1:27201,2=127.0.0.1:27202,3=127.0.0.1:27203 &>"node-$n.log" &
-        nodes+=($!)
-    done
+    for n in 1 2 3; do start_one $n "$@"; done
+}
+
+# start_one N COMMAND...: starts one node on the data that it has.
+start_one() {
+    "${@:2}" --node-id "$1" --data-dir "data-$1" --issuer bench \
+        --listen "127.0.0.1:2710$1" --peer-listen "127.0.0.1:2720$1" --http-listen "127.0.0.1:2730$1" \
+        --peers 1=127.0.0.1:27201,2=127.0.0.1:27202,3=127.0.0.1:27203 &>"node-$1.log" &
+    nodes[$1 - 1]=$!
 }

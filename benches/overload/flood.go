@@ -1,15 +1,19 @@
 // Flood keeps very many calls open, and repeats each one as soon as it fails. No client library does that.
+// It prints the locks that it has acquired and released per second.
 //
 // It builds within the module of the Go client, and reads the same environment variables.
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"flag"
 	"fmt"
+	"io"
 	"log"
+	"net/http"
 	"os"
 	"strings"
 	"sync"
@@ -25,10 +29,11 @@ var (
 	calls       = flag.Int("calls", 24000, "calls that are open at a time")
 	connections = flag.Int("connections", 8, "connections, spread over FENCEPOST_ENDPOINTS")
 	streams     = flag.Bool("streams", false, "send the calls of a connection on one Pipeline")
+	useJSON     = flag.Bool("json", false, "use the JSON API, with a connection for each call")
 	timeout     = flag.Duration("timeout", 10*time.Second, "deadline of each call")
 	duration    = flag.Duration("duration", 20*time.Second, "how long to run")
 
-	succeeded, failed atomic.Int64
+	released atomic.Int64
 )
 
 // Each worker acquires its own resource, releases it, and starts again.
@@ -40,26 +45,16 @@ func release(worker uint64, granted *pb.Granted) *pb.ReleaseRequest {
 	return &pb.ReleaseRequest{Resource: fmt.Sprint("busy/", worker), Holder: "flood", Token: granted.GetToken().GetValue()}
 }
 
-func count(ok bool) {
-	if ok {
-		succeeded.Add(1)
-	} else {
-		failed.Add(1)
-	}
-}
-
 func singleCalls(issuer pb.IssuerClient, worker uint64) {
 	var granted *pb.Granted
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), *timeout)
 		if granted == nil {
-			response, err := issuer.Acquire(ctx, acquire(worker))
+			response, _ := issuer.Acquire(ctx, acquire(worker))
 			granted = response.GetGranted()
-			count(err == nil)
-		} else {
-			_, err := issuer.Release(ctx, release(worker, granted))
+		} else if _, err := issuer.Release(ctx, release(worker, granted)); err == nil {
 			granted = nil
-			count(err == nil)
+			released.Add(1)
 		}
 		cancel()
 	}
@@ -98,26 +93,36 @@ func pipeline(issuer pb.IssuerClient, first, workers uint64) error {
 		if err != nil {
 			return err
 		}
-		count(response.GetFailure() == nil)
+		if response.GetRelease() != nil {
+			released.Add(1)
+		}
 		next(response.GetId(), response.GetAcquire().GetGranted())
 	}
 }
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		log.Fatal(err)
+func jsonCalls(config *tls.Config, endpoint string, worker int) {
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: *timeout}
+	// post returns nil after any failure.
+	post := func(path string, body []byte) []byte {
+		response, err := client.Post("https://"+endpoint+path, "application/json", bytes.NewReader(body))
+		if err != nil {
+			return nil
+		}
+		defer response.Body.Close()
+		if body, err = io.ReadAll(response.Body); err != nil || response.StatusCode != http.StatusOK {
+			return nil
+		}
+		return body
 	}
-	return value
+	for round := 0; ; round++ {
+		lease := post("/v1/acquire", fmt.Appendf(nil, `{"resource": "busy/%d/%d"}`, worker, round))
+		if lease != nil && post("/v1/release", lease) != nil {
+			released.Add(1)
+		}
+	}
 }
 
-func main() {
-	flag.Parse()
-	config := &tls.Config{
-		RootCAs:      x509.NewCertPool(),
-		Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(os.Getenv("FENCEPOST_CERT"), os.Getenv("FENCEPOST_KEY")))},
-	}
-	config.RootCAs.AppendCertsFromPEM(must(os.ReadFile(os.Getenv("FENCEPOST_CA"))))
-	endpoints := strings.Split(os.Getenv("FENCEPOST_ENDPOINTS"), ",")
+func grpcCalls(config *tls.Config, endpoints []string) {
 	workers := uint64(*calls / *connections)
 	var broken sync.Once
 	for n := range *connections {
@@ -136,7 +141,30 @@ func main() {
 			go singleCalls(issuer, first+worker)
 		}
 	}
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
+}
+
+func main() {
+	flag.Parse()
+	config := &tls.Config{
+		RootCAs:      x509.NewCertPool(),
+		Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(os.Getenv("FENCEPOST_CERT"), os.Getenv("FENCEPOST_KEY")))},
+	}
+	config.RootCAs.AppendCertsFromPEM(must(os.ReadFile(os.Getenv("FENCEPOST_CA"))))
+	endpoints := strings.Split(os.Getenv("FENCEPOST_ENDPOINTS"), ",")
+	if *useJSON {
+		for worker := range *calls {
+			go jsonCalls(config, endpoints[worker%len(endpoints)], worker)
+		}
+	} else {
+		grpcCalls(config, endpoints)
+	}
 	time.Sleep(*duration)
-	seconds := duration.Seconds()
-	fmt.Printf("%.0f %.0f\n", float64(succeeded.Load())/seconds, float64(failed.Load())/seconds)
+	fmt.Printf("%.0f\n", float64(released.Load())/duration.Seconds())
 }
