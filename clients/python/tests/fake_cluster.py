@@ -64,6 +64,7 @@ class FakeCluster:
         self.calls = defaultdict(list)
         self.steps = defaultdict(deque)
         self.leader = ""
+        self.leader_id = 0
         self.members: dict[int, str] = {}  # the advertised addresses, by node id
         self.why_no_part = ""
         self.issuer = "test"
@@ -119,7 +120,7 @@ class FakeNode(
             cluster_id=self.cluster_id,
             issuer=cluster.issuer,
             applied_index=cluster.applied_index,
-            leader={"address": cluster.leader},
+            leader={"address": cluster.leader, "node_id": cluster.leader_id},
             node_id=self.node_id,
             why_no_part=cluster.why_no_part,
         )

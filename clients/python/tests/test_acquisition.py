@@ -111,10 +111,12 @@ def test_election_outlasts_the_timeout_and_the_longest_wait(cluster):
 
 
 def test_call_outlasts_a_wait_that_the_cluster_has_extended(cluster, monkeypatch):
+    def record(connection, request, timeout, **options):
+        timeouts.append(timeout)
+        return send(connection, request, timeout, **options)
+
     timeouts, send = [], _connection.GrpcConnection.send
-    monkeypatch.setattr(
-        _connection.GrpcConnection, "send", lambda *call: timeouts.append(call[2]) or send(*call)
-    )
+    monkeypatch.setattr(_connection.GrpcConnection, "send", record)
     with Client(cluster.endpoints) as client, client.hold("r", wait=86_400):
         assert max(timeouts) > 86_400 + 86_400 / 256 - PATIENCE
 

@@ -38,9 +38,9 @@ def test_span_reaches_callbacks_but_no_calls(
 ) -> None:
     send, spans = _connection.GrpcConnection.send, set()
 
-    def record(*arguments: Any) -> Any:
+    def record(*arguments: Any, **options: Any) -> Any:
         spans.add(span.get())
-        return send(*arguments)
+        return send(*arguments, **options)
 
     async def main() -> None:
         span.set("request")

@@ -181,7 +181,7 @@ def test_outage_gives_no_advice_on_addresses(memory):
 
 
 def test_timeout_gives_no_advice_on_addresses(memory, monkeypatch):
-    async def stall(*_):
+    async def stall(*_, **__):
         await asyncio.Event().wait()
 
     monkeypatch.setattr("fencepost._memory._MemoryConnection.send", stall)

@@ -10,7 +10,7 @@ from google.protobuf.message import Message
 
 from . import _clock
 from ._backoff import Backoff
-from ._call_limit import Budget, CallLimit
+from ._call_limit import Budget, CallLimit, Permit
 from ._discovery import KnownCluster
 from ._errors import CallFailedError
 from ._events import EventQueue
@@ -18,6 +18,7 @@ from ._members import Members
 from ._node import PROBE_SECONDS, AttemptError, Code, Connection, Node, OldNodeError
 from ._router import Router
 from ._settings import Settings
+from ._slow_node import RetryBudget
 from ._threads import warn
 from .v1.guard_pb2 import AdmitRequest
 from .v1.issuer_pb2 import (
@@ -35,6 +36,8 @@ _WARNING_DELAY = 3.0
 _WARNING_INTERVAL = 60.0
 # The longest that a waiting Acquire counts as a call in progress. This paces a burst of them.
 _SENDING_SECONDS = 0.01
+# A failover takes less time than this, and so costs none of the budget for retries.
+_FREE_RETRY_SECONDS = 1.0
 _WITH_EFFECT = (AcquireRequest, ResumeRequest, RenewRequest, ReleaseRequest, AdmitRequest)
 
 
@@ -58,6 +61,7 @@ class Calls:
         self.cluster = KnownCluster(settings.cluster_id, on_replaced, self._members.observe)
         self._attempts = itertools.count(1)
         self._call_limit = CallLimit()
+        self._retry_budget = RetryBudget()
         self._verification: asyncio.Task[Exception | None] | None = None
         self._last_error = AttemptError("no response", Code.DEADLINE_EXCEEDED)
         self._warned_at = -math.inf
@@ -79,35 +83,23 @@ class Calls:
         With `once`, an attempt that can have had an effect is the last, so it gets all the time.
         """
         budget = budget or Budget(self.timeout)
-        if not await self._call_limit.enter(budget):
-            raise self._failure(self._last_error, budget)
-        was_answered = has_left = False
-
-        def leave() -> None:
-            nonlocal has_left
-            if not has_left:
-                has_left = True
-                self._call_limit.leave(was_answered)
+        permit = Permit(self._call_limit, budget, _SENDING_SECONDS if wait else None)
 
         def retry(error: AttemptError) -> bool:
-            nonlocal was_answered
-            was_answered = not error.retryable
+            permit.was_answered = not error.retryable
             return error.retryable and not (once and budget.can_have_had_effect)
 
-        timer = None
         try:
-            if wait:
-                timer = asyncio.get_running_loop().call_later(_SENDING_SECONDS, leave)
+            if not await permit.enter():
+                raise self._failure(self._last_error, budget)
             timeout = self.timeout if once else ATTEMPT_SECONDS
             reply = await self.call_now(
-                request, budget, attempt_timeout=timeout, wait=wait, retry=retry, is_new_work=True
+                request, budget, attempt_timeout=timeout, wait=wait, retry=retry, permit=permit
             )
-            was_answered = True
+            permit.was_answered = True
             return reply
         finally:
-            leave()
-            if timer:
-                timer.cancel()
+            permit.leave()
 
     async def call_now(
         self,
@@ -117,28 +109,37 @@ class Calls:
         attempt_timeout: float = ATTEMPT_SECONDS,
         wait: float = 0,
         retry: Callable[[AttemptError], bool] = lambda error: error.retryable,
-        is_new_work: bool = False,
+        permit: Permit | None = None,
     ) -> Reply:
         """Sends `request()` until a node answers, or the budget ends.
 
         With a `wait`, an attempt stays open for that long if its node answers probes.
-        `is_new_work` marks all calls but renewals and cleanup.
+        New work, which is all but renewals, claims and cleanup, has a `permit`.
         """
+        is_new_work = permit is not None
+        is_timed = is_new_work and not wait
 
         async def attempt(node: Node, backoff: Backoff) -> Reply:
             connection, sent, message = node.connection(), _clock.now(), request()
-            number = next(self._attempts)
+            number, began = next(self._attempts), _clock.monotonic()
             timeout = attempt_timeout * backoff.timeout_scale
             if wait:
                 timeout = longest_wait(wait) + self.timeout
+            elif is_new_work:
+                timeout = max(timeout, node.timeout.seconds(began))
             had_effect = budget.can_have_had_effect
             budget.can_have_had_effect |= isinstance(message, _WITH_EFFECT)
-            call = connection.send(message, min(timeout, budget.remaining()))
+            call = connection.send(
+                message, min(timeout, budget.remaining()), is_urgent=not is_new_work
+            )
             try:
                 if wait:
                     call = self._while_alive(node, connection, call, backoff, budget)
                 response = await call
             except AttemptError as error:
+                is_busy = error.is_excused or (error.is_overloaded and node in self._router.leaders)
+                if is_timed and is_busy:
+                    node.timeout.record(began, is_completed=False)
                 is_unknown = error.code is Code.UNIMPLEMENTED and not error.is_from_node
                 if is_unknown and isinstance(message, ResumeRequest):
                     budget.can_have_had_effect = had_effect
@@ -152,10 +153,14 @@ class Calls:
                     raise AttemptError(f"{node} is no longer a member") from None
                 raise
             self._accept(node, number, response)
+            connection.completed_at = _clock.monotonic()
+            self._retry_budget.add()
+            if is_timed:
+                node.timeout.record(began, is_completed=True)
             return Reply(response, sent)
 
         try:
-            return await self._retry(attempt, budget, retry, is_new_work)
+            return await self._retry(attempt, budget, retry, is_new_work, wait > 0, permit)
         finally:
             if budget.outage:
                 budget.outage.end()
@@ -210,11 +215,13 @@ class Calls:
         budget: Budget,
         retry: Callable[[AttemptError], bool],
         is_new_work: bool = True,
+        has_wait: bool = False,
+        permit: Permit | None = None,
     ) -> Reply:
         backoff, began, timeouts = Backoff(), _clock.monotonic(), 0
         old_node: OldNodeError | None = None
         while True:
-            node, credentials = None, self._router.credentials
+            node, credentials, sent = None, self._router.credentials, _clock.monotonic()
             try:
                 if self.cluster.needs_verification(is_new_work):
                     await self._verify(ATTEMPT_SECONDS * backoff.timeout_scale, budget)
@@ -230,30 +237,43 @@ class Calls:
                     if retry(error) and budget.remaining() > 0:
                         continue
                     raise self._failure(error, budget) from None
-                if error.retryable:
+                if error.retryable and not error.is_recall:
                     self._last_error = error
                 if isinstance(error, OldNodeError) and not old_node:
                     old_node = error
                     backoff.reset()  # Begins the last round.
-                self._members.ask()
                 may_retry = retry(error)
-                if error.is_from_node and not error.retryable and not may_retry:
-                    self._router.refresh()  # The node works, but the credentials may be old.
-                elif node:
-                    self._router.avoid(node)
-                timeouts += error.timed_out
-                # A NAT forgets all connections. Trying each of five would outlast a lease.
-                if error.timed_out and timeouts == 2:
-                    for each in self._router.all:
-                        each.connections[-1].retire_if_silent(began)
-                nodes = self._router.round_of(backoff)
-                pause = backoff.record([node] if node else nodes, error, nodes)
+                # A waiter may have a position in the queue, which it keeps only for a short time.
+                is_urgent = not is_new_work or (has_wait and budget.can_have_had_effect)
+                if node and (error.is_recall or error.is_excused or error.is_overloaded):
+                    pause = self._router.plan_retry(node, error, backoff, sent, is_urgent)
+                else:
+                    self._record_failure(node, error, may_retry)
+                    timeouts += error.timed_out
+                    # A NAT forgets all connections. Trying each of five would outlast a lease.
+                    if error.timed_out and timeouts == 2:
+                        for each in self._router.all:
+                            each.retire_if_silent(each.connections[-1], began, is_urgent)
+                    nodes = self._router.round_of(backoff)
+                    pause = backoff.record([node] if node else nodes, error, nodes)
                 if not may_retry:
                     raise self._failure(error, budget) from None
                 if pause >= budget.remaining() or (old_node and not backoff.tried):
                     raise self._failure(old_node or error, budget) from None
-                self._report_failure(error, backoff, budget)
-            await _clock.sleep(pause)
+                if not error.is_recall:
+                    self._report_failure(error, backoff, budget)
+                is_free = is_urgent or not _takes_a_retry(error, backoff)
+                await _clock.sleep(pause)
+                if not is_free and not await self._retry_budget.take(budget, sent, permit):
+                    raise self._failure(old_node or error, budget) from None
+
+    def _record_failure(self, node: Node | None, error: AttemptError, may_retry: bool) -> None:
+        """Moves other calls away from a node that may be dead, and looks for new nodes."""
+        self._members.ask()
+        if error.is_from_node and not error.retryable and not may_retry:
+            self._router.refresh()  # The node works, but the credentials may be old.
+        elif node:
+            self._router.avoid(node)
 
     def _report_failure(self, error: AttemptError, backoff: Backoff, budget: Budget) -> None:
         """Reports an attempt that will be retried."""
@@ -332,6 +352,14 @@ class Calls:
         finally:
             if not attempt.cancel() and not attempt.cancelled():
                 attempt.exception()  # Or asyncio logs an error that raced with a cancellation.
+
+
+def _takes_a_retry(error: AttemptError, backoff: Backoff) -> bool:
+    """Returns whether the retry of new work after this error needs the budget for retries."""
+    if error.is_recall:
+        return False
+    is_lasting = _clock.monotonic() >= backoff.failing_since + _FREE_RETRY_SECONDS
+    return error.timed_out or error.is_overloaded or is_lasting
 
 
 def out_of_time(message: str) -> CallFailedError:

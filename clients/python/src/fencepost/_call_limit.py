@@ -31,13 +31,16 @@ class CallLimit:
         self._queue: deque[asyncio.Future[None]] = deque()
         self._answered_at = -math.inf
 
-    async def enter(self, budget: Budget) -> bool:
+    async def enter(self, budget: Budget, *, is_retry: bool = False) -> bool:
         """Returns False if the time has run out. Otherwise, the caller must `leave`."""
         if self._free:
             self._free -= 1
             return True
         turn: asyncio.Future[None] = asyncio.Future()
-        self._queue.append(turn)
+        if is_retry:  # It has already waited for the calls ahead of it.
+            self._queue.appendleft(turn)
+        else:
+            self._queue.append(turn)
         counted_from, is_admitted = _clock.monotonic(), False
         try:
             while not turn.done() and budget.remaining() > 0:
@@ -59,3 +62,30 @@ class CallLimit:
                 turn.set_result(None)
                 return
         self._free += 1
+
+
+class Permit:
+    """Counts one call as in progress. With `seconds`, it leaves that long after it has entered."""
+
+    def __init__(self, limit: CallLimit, budget: Budget, seconds: float | None) -> None:
+        self.was_answered = False
+        self._limit = limit
+        self._budget = budget
+        self._seconds = seconds
+        self._has_entered = False
+        self._timer: asyncio.TimerHandle | None = None
+
+    async def enter(self, *, is_retry: bool = False) -> bool:
+        """Returns False if the time has run out."""
+        if not self._has_entered:
+            self._has_entered = await self._limit.enter(self._budget, is_retry=is_retry)
+            if self._has_entered and self._seconds is not None:
+                self._timer = asyncio.get_running_loop().call_later(self._seconds, self.leave)
+        return self._has_entered
+
+    def leave(self) -> None:
+        if self._has_entered:
+            self._has_entered = False
+            self._limit.leave(self.was_answered)
+            if self._timer:
+                self._timer.cancel()

@@ -28,6 +28,7 @@ _CLOSE_SECONDS_MIN = 2.0
 _TTL_MS_MIN = 100
 _ATTEMPT_SECONDS_MAX = 8.0
 _UNEXPECTED_PAUSE = 0.1
+_PAUSE_MAX = 1.0
 
 
 @dataclass(eq=False)
@@ -134,7 +135,7 @@ class Cleanup:
     async def _send(self, job: CleanupJob) -> None:
         """Makes one attempt, or as the retrying task, as many as it takes to get a response."""
         task = asyncio.current_task()
-        is_retrying, is_refused = task is self._retrying, False
+        is_retrying, is_refused, pause = task is self._retrying, False, 0.0
 
         def request() -> Message:
             if job.done.is_done():
@@ -142,9 +143,11 @@ class Cleanup:
             return job.next_request()
 
         def retry(error: AttemptError) -> bool:
-            nonlocal job, is_refused
+            nonlocal job, is_refused, pause
             job.failure, is_refused = self._calls.explain(error), not error.retryable
             if is_refused or not is_retrying:
+                # The retrying task would otherwise call the same busy node at once.
+                pause = min(error.least_pause(), _PAUSE_MAX) if error.is_overloaded else 0
                 return False
             self._park(job)
             if not self._failed:
@@ -171,6 +174,8 @@ class Cleanup:
                 self._give_up(job, "the cleanup was refused")
             else:
                 self._is_failing = True
+                if pause:
+                    await _clock.sleep(pause)
                 self._park(job)
         except Exception as error:
             self._is_failing, job.failure = True, repr(error)

@@ -71,7 +71,14 @@ class GrpcConnection(Connection):
             call.cancel()
         self.retire()
 
-    async def send(self, request: Message, timeout: float, *, is_background: bool = False) -> Any:
+    async def send(
+        self,
+        request: Message,
+        timeout: float,
+        *,
+        is_background: bool = False,
+        is_urgent: bool = False,
+    ) -> Any:
         began, credentials = _clock.monotonic(), self._node.credentials
         stays_open = is_background or (isinstance(request, AcquireRequest) and request.wait_ms > 0)
         was_sent = False
@@ -91,10 +98,11 @@ class GrpcConnection(Connection):
         except AttemptError as error:
             error.can_have_had_effect |= was_sent
             if error.timed_out:
-                self.retire_if_silent(began)
+                error.is_excused = self.is_completing(began)
+                self._node.retire_if_silent(self, began, is_urgent)
             raise
-        self._received_at = _clock.monotonic()
         response = call.result()
+        self._record_response(response.header.node_id)
         if not response.header.cluster_id:
             raise AttemptError(f"{self._node} is in no cluster: {response.header.why_no_part}")
         return response
@@ -217,6 +225,7 @@ class GrpcConnection(Connection):
             node = self._node
             self._channel = channel = open_channel(node.address, node.endpoint, self._tls)
             never_finalized.add(channel)
+            self._opened_at = _clock.monotonic()
             stubs = [stub(channel) for stub in (IssuerStub, TicketsStub, ClusterStub, GuardStub)]
             self._methods = {name: call for stub in stubs for name, call in vars(stub).items()}
         return self._methods[name]

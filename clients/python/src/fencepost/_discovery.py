@@ -121,7 +121,9 @@ class KnownCluster:
 
         async def read(node: Node) -> None:
             try:
-                status = await node.connection().send(StatusRequest(), timeout)
+                # After the first contact, renewals may be waiting for this.
+                call = node.connection().send(StatusRequest(), timeout, is_urgent=bool(self.issuer))
+                status = await call
                 router.reject_if_reused(node, status.header, self.cluster_id)
             except AttemptError as error:
                 router.avoid(node)

@@ -154,7 +154,14 @@ class _MemoryConnection(Connection):
         super().__init__()
         self._cluster = cluster
 
-    async def send(self, request: Message, timeout: float, *, is_background: bool = False) -> Any:
+    async def send(
+        self,
+        request: Message,
+        timeout: float,
+        *,
+        is_background: bool = False,
+        is_urgent: bool = False,
+    ) -> Any:
         self._cluster.require_available()
         response: Any
         match request:

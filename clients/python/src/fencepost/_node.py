@@ -11,6 +11,7 @@ from google.protobuf.message import Message
 
 from . import _clock
 from ._credentials import Credentials
+from ._slow_node import AdaptiveTimeout, ReconnectPause, uniform
 from .v1.cluster_pb2 import StatusRequest, StatusResponse
 from .v1.issuer_pb2 import WatchRequest, WatchResponse
 
@@ -18,6 +19,12 @@ Code = grpc.StatusCode
 
 # The pause before a probe, and its first timeout. A waiter has 1.5 s to reach another node.
 PROBE_SECONDS = 0.5
+# A node that has completed a call so recently is slow, not dead.
+_COMPLETING_SECONDS = 0.5
+# A connection counts as one to a load balancer for so long after another node has answered on it.
+_BALANCED_SECONDS = 60.0
+# How long new work waits for the first response on a connection. A busy node accepts it late.
+_HANDSHAKE_SECONDS = 5.0
 
 # Streams that were reset, proxies, and other servers at an outdated address give these codes.
 _TRANSPORT_CODES = (
@@ -46,18 +53,28 @@ class AttemptError(Exception):
         super().__init__(message)
         self.code = code
         self.is_from_node = info is not None
-        self.is_limit = (info or {}).get("reason") == "LIMIT"
+        reason = (info or {}).get("reason")
+        self.is_limit = reason == "LIMIT"
         self.can_have_had_effect = was_sent and (info or {}).get("effect") != "none"
         transport = info is None and code in _TRANSPORT_CODES
         self.unavailable = transport or code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
         # A node may notice the deadline first, and cancel the call.
         self.timed_out = code in (Code.DEADLINE_EXCEEDED, Code.CANCELLED)
+        # Whether it timed out while the node completed other calls.
+        self.is_excused = False
         delay = (info or {}).get("retry_after_ms", "")
         self.retry_after = int(delay) / 1000 if delay.isdecimal() else 0.0
         # A node ends open calls when their credentials are removed from its access file.
         self.is_outdated = had_old_connection or (had_old_credentials and code in _ACCESS_CODES)
         is_throttled = code is Code.RESOURCE_EXHAUSTED and delay.isdecimal()
         self.retryable = self.unavailable or is_throttled or self.is_outdated
+        self.is_overloaded = is_throttled and reason == "OVERLOADED"
+        # The node asks a waiter to show that its process still runs.
+        self.is_recall = code is Code.UNAVAILABLE and reason == "UNKNOWN_OUTCOME" and delay == "0"
+
+    def least_pause(self) -> float:
+        """A busy node refuses many calls at once, which must not all return at once."""
+        return self.retry_after * (uniform(1, 1.5) if self.is_overloaded else 1)
 
 
 class OldNodeError(AttemptError):
@@ -76,14 +93,28 @@ class Connection(ABC):
         self.is_retired = False
         self.is_closed = False
         self.status: StatusResponse | None = None  # from the last probe
+        # When it last returned a response that needs the leader. A cut-off node answers `Status`.
+        self.completed_at = -math.inf
+        self._opened_at = math.inf
         self._received_at = -math.inf
+        self._node_id = 0
+        self._node_changed_at = -math.inf
+        self._is_probe_overdue = False
         self._probes: dict[float, asyncio.Task[float | AttemptError]] = {}
 
     @abstractmethod
-    async def send(self, request: Message, timeout: float, *, is_background: bool = False) -> Any:
+    async def send(
+        self,
+        request: Message,
+        timeout: float,
+        *,
+        is_background: bool = False,
+        is_urgent: bool = False,
+    ) -> Any:
         """Calls the method that takes `request`, and returns the response of a cluster member.
 
-        A fork does not wait for a call that `is_background`.
+        A fork does not wait for a call that `is_background`. `is_urgent` is that of
+        `Node.retire_if_silent`, which follows a timeout.
         """
 
     @abstractmethod
@@ -93,10 +124,28 @@ class Connection(ABC):
     def retire(self) -> None:
         self.is_retired = True
 
-    def retire_if_silent(self, since: float) -> None:
-        """A NAT may have forgotten this connection, and a new one would work."""
-        if self._received_at < since:
-            self.retire()
+    def is_silent(self, since: float) -> bool:
+        return self._received_at < since
+
+    def may_be_in_handshake(self) -> bool:
+        """gRPC would report the end of the handshake only to another thread."""
+        is_new = _clock.monotonic() < self._opened_at + _HANDSHAKE_SECONDS
+        return is_new and self._received_at == -math.inf
+
+    def is_completing(self, since: float = -math.inf) -> bool:
+        """Returns whether its node has just completed a call, and after `since`.
+
+        Behind a load balancer, the calls that one node completes say nothing about another.
+        """
+        now = _clock.monotonic()
+        is_balanced = now < self._node_changed_at + _BALANCED_SECONDS
+        return not is_balanced and self.completed_at > max(since, now - _COMPLETING_SECONDS)
+
+    def _record_response(self, node_id: int) -> None:
+        self._received_at = _clock.monotonic()
+        if self._node_id not in (0, node_id):
+            self._node_changed_at = self._received_at
+        self._node_id = node_id
 
     def close(self) -> None:
         """Fails the open calls. `is_closed` follows when they have ended."""
@@ -109,14 +158,19 @@ class Connection(ABC):
         return self._probes[timeout]
 
     async def _probe(self, timeout: float) -> float | AttemptError:
-        await _clock.sleep(PROBE_SECONDS)
+        if not self._is_probe_overdue:
+            await _clock.sleep(PROBE_SECONDS)
+        self._is_probe_overdue = False
         start = _clock.monotonic()
         try:
-            self.status = await self.send(StatusRequest(), timeout)
+            self.status = await self.send(StatusRequest(), timeout, is_urgent=True)
         except AttemptError as error:
             self.status = None
+            if error.is_excused:
+                # With a pause, a node that freezes now would be noticed later than usual.
+                self._is_probe_overdue = True
             # A rate limit says nothing about the calls that are open.
-            if error.unavailable and error.code is not Code.RESOURCE_EXHAUSTED:
+            elif error.unavailable and error.code is not Code.RESOURCE_EXHAUSTED:
                 # This ends a waiting call, which was sent even if the probe was not.
                 error.can_have_had_effect = True
                 return error
@@ -142,6 +196,8 @@ class Node:
         self.is_foreign = False
         # Whether it is a member that the client has found, and no configured endpoint.
         self.is_learned = False
+        self.timeout = AdaptiveTimeout()
+        self._reconnect_pause = ReconnectPause()
         self._connect = connect
         # The last one is in use.
         self.connections = [connect(self)]
@@ -156,6 +212,18 @@ class Node:
             draining = [each for each in self.connections if not each.is_closed]
             self.connections = [*draining, self._connect(self)]
         return self.connections[-1]
+
+    def retire_if_silent(self, connection: Connection, since: float, is_urgent: bool) -> None:
+        """A NAT may have forgotten the connection, and a new one would work.
+
+        But a handshake costs a slow node more than many calls, so only urgent calls always get one.
+        """
+        if connection.is_retired or not connection.is_silent(since):
+            return
+        is_paused = _clock.monotonic() < self._reconnect_pause.ends_at
+        if is_urgent or not (is_paused or connection.may_be_in_handshake()):
+            connection.retire()
+            self._reconnect_pause.begin()
 
     def use(self, credentials: Credentials) -> None:
         """Sets the credentials of new attempts. Only new TLS files need a new connection."""

@@ -26,6 +26,8 @@ _AVOID_SECONDS = 5.0
 # After so many failed rounds, a call tries one outdated endpoint. Machines that are gone drop
 # packets, and a timeout at each would outlast a lease.
 _ROUNDS_PER_OUTDATED = 4
+# A node recalls no call that is younger than 1 s. Without a pause, earlier recalls could spin.
+_RECALL_SECONDS_MIN = 0.5
 _REFRESH_INTERVAL = 1.0
 # How long refreshes continue after a failure. This covers the longest attempt that can follow.
 _REFRESH_SECONDS = 20.0
@@ -60,6 +62,8 @@ class Router:
         self._dns_errors: dict[str, str] = {}
         self._preferred: Node | None = None
         self._answering: Node | None = None
+        # The nodes that lead to the leader, according to the newest response.
+        self.leaders: list[Node] = []
         # The number of the newest attempt that was answered, and the address of its node.
         self._newest_attempt, self._newest_address = 0, ""
         self._refresh_until = -math.inf
@@ -93,11 +97,42 @@ class Router:
         return nodes
 
     def choose(self, backoff: Backoff) -> Node:
+        chosen = backoff.next_node
+        # During the pause, another call may have found this node dead.
+        if chosen and not chosen.closed and chosen.failed_at < backoff.attempt_ended_at:
+            return chosen
         nodes = self.round_of(backoff)
         untried = [node for node in nodes if node not in backoff.tried] or nodes
         if self._preferred in untried:
             return self._preferred
         return min(untried, key=lambda node: node.failed_at)
+
+    def plan_retry(
+        self, node: Node, error: AttemptError, backoff: Backoff, sent: float, is_urgent: bool
+    ) -> float:
+        """Handles a recall, an excused timeout or an overload, none of which moves other calls.
+
+        Returns the pause before the next attempt.
+        """
+        nodes, leaders = self.round_of(backoff), self.leaders
+        if error.is_recall:
+            if _clock.monotonic() >= sent + _RECALL_SECONDS_MIN:
+                backoff.repeat(node)
+                return 0
+            stays = True
+        elif error.is_excused:
+            stays = not is_urgent
+        else:
+            # A follower could only forward the call. But a leader that completes nothing may have
+            # been replaced, and a refusal does not name the new one.
+            stays = node in leaders and (not is_urgent or node.connections[-1].is_completing())
+        if stays:
+            return backoff.stay(node, error, len(nodes))
+        untried = [each for each in leaders if each is not node and each not in backoff.tried]
+        pause = backoff.record([node], error, nodes)
+        if untried and not is_urgent:
+            backoff.next_node = untried[0]
+        return pause
 
     def record_response(self, node: Node, attempt: int, header: ResponseHeader) -> None:
         """Stays at the node, unless a later attempt has found another one that still works."""
@@ -116,6 +151,10 @@ class Router:
             leader = min(leaders, key=lambda node: node.failed_at)
             if leader.failed_at < _clock.monotonic() - _AVOID_SECONDS:
                 self._preferred = leader
+        # Behind a proxy or a translated port, no address matches.
+        if header.node_id and header.node_id == header.leader.node_id:
+            leaders.append(answered)
+        self.leaders = leaders
 
     def avoid(self, failed: Node) -> None:
         failed.failed_at = _clock.monotonic()
