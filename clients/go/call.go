@@ -220,6 +220,7 @@ func (a *attempts) send(ctx context.Context, send sendFunc) (result response, er
 		return nil, err
 	}
 	now := r.now()
+	conn.responders.note(result.GetHeader().GetNodeId())
 	conn.completed.mark(now)
 	r.budget.refill(now)
 	if a.followsPace() {

@@ -103,6 +103,7 @@ type connection struct {
 	readAt      atomic.Int64 // since the router's epoch
 	alive       chan struct{}
 	completed   lastCompletion
+	responders  responders
 	handshakeAt *time.Duration // see isInNewHandshake; under the mutex of the node
 
 	pipeline pipeline
@@ -170,6 +171,7 @@ func (conn *connection) isInNewHandshake(since time.Duration) bool {
 func (conn *connection) status(ctx context.Context) (*pb.StatusResponse, error) {
 	state, err := pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{})
 	if err == nil {
+		conn.responders.note(state.GetHeader().GetNodeId())
 		conn.awaitReportedState(ctx) // Otherwise the router could skip a leader that has just answered.
 	}
 	return state, err
@@ -243,8 +245,9 @@ func (conn *connection) probe() {
 	}
 }
 
-// sendProbe extends its timeout while this connection completes calls. The extension has a limit, because
-// behind a load balancer, those calls may reach another node than the probe and the waiters.
+// sendProbe extends its timeout while this connection completes calls, but not behind a load balancer, where
+// they may reach another node than the waiters. The extension has a limit, because a load balancer goes
+// unnoticed while only one of its nodes answers.
 func (conn *connection) sendProbe(timeout time.Duration) (*pb.StatusResponse, error) {
 	r := conn.router
 	sentAt := r.now()
@@ -252,7 +255,7 @@ func (conn *connection) sendProbe(timeout time.Duration) (*pb.StatusResponse, er
 	defer cancel()
 	go func() {
 		sleep(ctx, timeout)
-		for ctx.Err() == nil && conn.completed.excuses(sentAt, r.now()) {
+		for ctx.Err() == nil && !conn.responders.areSeveral() && conn.completed.excuses(sentAt, r.now()) {
 			sleep(ctx, probeInterval)
 		}
 		cancel()

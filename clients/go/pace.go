@@ -19,6 +19,8 @@ const (
 	paceMemory     = 10 * time.Second
 	paceFactor     = 4
 	maxSlowTimeout = 5 * time.Second
+	// balancerMemory is how long a connection counts as one to a load balancer.
+	balancerMemory = time.Minute
 )
 
 // lastCompletion is when a connection or a stream has last completed a call.
@@ -31,6 +33,22 @@ func (c *lastCompletion) mark(now time.Duration) { c.at.Store(int64(now)) }
 func (c *lastCompletion) excuses(after, now time.Duration) bool {
 	return time.Duration(c.at.Load()) > max(after, now-completionWindow)
 }
+
+// responders notices that different nodes answer on one connection, as they do behind a load balancer.
+type responders struct {
+	lastID    atomic.Uint64
+	changedAt recent
+}
+
+func (r *responders) note(nodeID uint64) {
+	if last := r.lastID.Load(); last != nodeID {
+		if r.lastID.Store(nodeID); last != 0 {
+			r.changedAt.mark()
+		}
+	}
+}
+
+func (r *responders) areSeveral() bool { return r.changedAt.within(balancerMemory) }
 
 // A pace is how long a node took for its latest attempt of new work without a wait.
 type pace struct{ took, endedAt atomic.Int64 }

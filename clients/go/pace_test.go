@@ -180,7 +180,20 @@ func TestWaiterLeavesOnceTheNodeCompletesNoMoreCalls(t *testing.T) {
 	})
 }
 
-// Behind a load balancer, the completed calls may come from another node.
+func TestCompletedCallsExcuseNoProbeBehindALoadBalancer(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if slowProbes(time.Hour)(e); e.method == "List" {
+			e.header.NodeId = uint64(1 + e.number%2)
+		}
+	}, func(f *fake) {
+		f.keepCompleting(9 * time.Second)
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		f.wantNodesOf("Acquire", 1, 2)
+		between(f, f.last("Acquire").at-probeInterval, urgentTimeout, urgentTimeout+minPause)
+	})
+}
+
+// The completed calls may come from the only other node behind a load balancer.
 func TestProbeWithoutAnAnswerFailsDespiteCompletedCalls(t *testing.T) {
 	simulate(t, slowProbes(time.Hour), func(f *fake) {
 		f.keepCompleting(9 * time.Second)

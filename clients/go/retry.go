@@ -89,8 +89,8 @@ func (a *attempts) afterOverload() (roundLength int) {
 	r, refusing := a.client.router, a.node
 	switch leader := r.leader.Load(); {
 	case leader == refusing:
-		// A leader that only refuses may have been replaced.
-		roundLength = a.excuse(a.isUrgent() && time.Since(a.failingSince) >= completionWindow && !leader.isCompleting(0))
+		// A leader that is cut off fills up too, and its refusals do not name its successor.
+		roundLength = a.excuse(a.isUrgent() && !leader.isCompleting(0))
 		if !a.isUrgent() {
 			roundLength = 1 // Each pause is longer than the last.
 		}

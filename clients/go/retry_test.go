@@ -121,9 +121,7 @@ func TestRenewalLeavesALeaderThatOnlyRefuses(t *testing.T) {
 		}
 	}), func(f *fake) {
 		f.wantError(f.run(workFor(1900*ms)), nil)
-		equal(f, f.calls("Renew")[1].node, 1)
-		equal(f, f.last("Renew").node, 2)
-		between(f, f.last("Renew").at-f.calls("Renew")[0].at, completionWindow, 900*ms)
+		f.wantNodesOf("Renew", 1, 2)
 	})
 }
 
