@@ -124,6 +124,11 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     }
   }
 
+  /** Returns whether its connection has completed other calls meanwhile. */
+  boolean isTimeoutExcused() {
+    return connection != null && connection.progress.excuses(this);
+  }
+
   boolean isOnStream() {
     return pipeline != null;
   }
@@ -166,16 +171,18 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   private boolean showsFailedNode(Status.Code code, Throwable error) {
     return switch (code) {
       case UNAVAILABLE -> !CallFailedException.of(null, error).isRecall();
-      case DEADLINE_EXCEEDED -> !pipeline.progress.isRecent();
+      case DEADLINE_EXCEEDED -> !pipeline.progress.excuses(this);
       default -> false;
     };
   }
 
   void onAnswer(PipelineResponse answer) {
     if (rpc.operation().hasResponse().test(answer)) {
+      R message = rpc.operation().getResponse().apply(answer);
+      connection.noteResponder(rpc.header().apply(message).getNodeId());
       pipeline.progress.noteCompletion();
       connection.progress.noteCompletion();
-      response.complete(rpc.operation().getResponse().apply(answer));
+      response.complete(message);
     } else {
       fail(Status.INTERNAL.withDescription("a response of another type").asRuntimeException());
     }
@@ -184,6 +191,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   @Override
   public void onMessage(R message) {
     connection.received();
+    connection.noteResponder(rpc.header().apply(message).getNodeId());
     if (rpc.needsLeader()) {
       connection.progress.noteCompletion();
     }

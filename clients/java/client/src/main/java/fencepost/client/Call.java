@@ -91,9 +91,12 @@ final class Call<Q, R> {
     return waits && canHaveHadEffect ? Priority.URGENT : priority;
   }
 
-  /** Returns whether a lease, a position or cleanup depends on the next attempt. */
+  /**
+   * Returns whether a lease, a position or cleanup depends on the next attempt. That includes the
+   * renewal of a ticket. A watch counts as a waiter, because it never refills the budget.
+   */
   boolean isUrgent() {
-    return nextPriority() != Priority.ORDINARY;
+    return nextPriority() != Priority.ORDINARY || rpc == Rpc.RENEW || rpc == Rpc.WATCH;
   }
 
   /** Makes the next failure the first of a new outage. */

@@ -17,6 +17,8 @@ final class Connection {
 
   private static final long NEW_WORK_HANDSHAKE_MS = 5_000;
 
+  private static final long BALANCER_MEMORY_MS = 60_000;
+
   /**
    * Only its own responses count: a NAT may have forgotten this connection, but not a newer one.
    */
@@ -31,6 +33,14 @@ final class Connection {
 
   /** Null until the first use, because gRPC does not connect earlier. */
   private volatile Deadline handshake;
+
+  /** The id of the node that has sent the last response, or 0. */
+  private volatile long responder;
+
+  /**
+   * Until when this counts as a connection to a load balancer, because another node has answered.
+   */
+  private volatile Deadline balanced = Deadline.after(0);
 
   private volatile long receivedNanos = System.nanoTime();
   private volatile boolean hasReceived;
@@ -98,6 +108,16 @@ final class Connection {
     silentForNewWork = false;
   }
 
+  void noteResponder(long nodeId) {
+    long last = responder;
+    if (last != nodeId) {
+      responder = nodeId;
+      if (last != 0) {
+        balanced = Deadline.after(BALANCER_MEMORY_MS);
+      }
+    }
+  }
+
   void failed(Attempt<?, ?> attempt, Status.Code code) {
     if (code == Status.Code.DEADLINE_EXCEEDED) {
       suspectIfSilentSince(attempt.startNanos, attempt.isNewWork);
@@ -113,10 +133,10 @@ final class Connection {
     if (receivedNanos - nanos > 0 || !isEstablished) {
       return;
     }
-    if (!forNewWork) {
-      silent = true;
-    } else if (!progress.isRecent()) {
+    if (forNewWork) {
       silentForNewWork = true;
+    } else {
+      silent = true;
     }
   }
 
@@ -149,7 +169,8 @@ final class Connection {
             return;
           }
           var failure = CallFailedException.of(null, error);
-          if (failure.isTimeout() && progress.isRecent()) {
+          // Behind a load balancer, other nodes complete calls while that of a waiter is frozen.
+          if (failure.isTimeout() && probe.isTimeoutExcused() && balanced.hasPassed()) {
             // The node is only slow, or has frozen a moment ago.
             nextProbe = Deadline.after(0);
           } else if (failure.isRetryable() && failure.code() != Status.Code.RESOURCE_EXHAUSTED) {

@@ -238,7 +238,8 @@ final class Discovery {
   private CompletableFuture<StatusResponse> status(Node node, long timeoutMs) {
     sending.incrementAndGet();
     try {
-      return node.status(timeoutMs);
+      // After the first contact, renewals may be waiting for this.
+      return node.status(timeoutMs, cluster.issuer().isEmpty());
     } finally {
       sending.decrementAndGet();
     }

@@ -48,7 +48,8 @@ final class Failover {
     Attempt<?, ?> attempt = call.lastAttempt;
     boolean isRecall = attempt != null && failure.isRecall();
     boolean isSlow =
-        attempt != null && (failure.isOverload() || (failure.isTimeout() && node.completesCalls()));
+        attempt != null
+            && (failure.isOverload() || (failure.isTimeout() && attempt.isTimeoutExcused()));
     if (isSlow && attempt.isNewWork) {
       node.latency.note(Math.max(attempt.limit.elapsedMs(), Calls.ATTEMPT_MS));
     }
@@ -75,8 +76,9 @@ final class Failover {
     if (call.freeRetries == null) {
       call.freeRetries = Deadline.after(FREE_RETRIES_MS);
     }
-    return !call.isUrgent()
-        && (failure.isTimeout() || failure.isOverload() || call.freeRetries.hasPassed());
+    // Joining a queue does not refill the budget, so waiters would return slowly after an outage.
+    boolean isLasting = !call.waits && call.freeRetries.hasPassed();
+    return !call.isUrgent() && (failure.isTimeout() || failure.isOverload() || isLasting);
   }
 
   private long afterRecall(Call<?, ?> call, Node node, CallFailedException recall) {
@@ -108,8 +110,7 @@ final class Failover {
       return call.isUrgent();
     }
     // A refusal names no leader, so a former one that is cut off could keep the call forever.
-    boolean mayBeCutOff =
-        router.isLeader(node) && call.backoff.failedRounds() > 0 && !node.completesCalls();
+    boolean mayBeCutOff = router.isLeader(node) && !node.completesCalls();
     // Each node serves watches itself, and has its own limit for them.
     return (call.isUrgent() && mayBeCutOff) || call.rpc == Rpc.WATCH;
   }

@@ -114,8 +114,12 @@ final class Node {
   }
 
   CompletableFuture<StatusResponse> status(long timeoutMs) {
+    return status(timeoutMs, true);
+  }
+
+  CompletableFuture<StatusResponse> status(long timeoutMs, boolean isNewWork) {
     var attempt = statusAttempt(timeoutMs);
-    attempt.isNewWork = true;
+    attempt.isNewWork = isNewWork;
     send(attempt, false);
     return attempt.response;
   }

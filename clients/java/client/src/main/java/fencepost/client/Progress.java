@@ -15,8 +15,15 @@ final class Progress {
     completedNanos = System.nanoTime();
   }
 
-  /** Returns whether a timeout now means that the node is slow, and not that it has failed. */
   boolean isRecent() {
     return System.nanoTime() - completedNanos < RECENT_NANOS;
+  }
+
+  /**
+   * Returns whether a timeout of the attempt means that the node is slow, and not that it has
+   * failed. A completion before the attempt began says nothing: the node may have frozen since.
+   */
+  boolean excuses(Attempt<?, ?> attempt) {
+    return completedNanos - attempt.startNanos > 0 && isRecent();
   }
 }

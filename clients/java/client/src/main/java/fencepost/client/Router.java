@@ -57,6 +57,9 @@ final class Router {
   /** The address in the newest hint. */
   private volatile String leader = "";
 
+  /** The node that has sent this hint, if it named itself. A proxy has another address. */
+  private volatile Node answeredAsLeader;
+
   final Channels channels;
   private volatile Deadline failing = PASSED;
 
@@ -135,18 +138,20 @@ final class Router {
   /** Stays at the node that has answered, unless it names another as the leader. */
   void answered(Node node, ResponseHeader header) {
     leader = header.getLeader().getAddress();
-    current.set(isLeader(node) ? node : usableLeader().orElse(node));
+    long nodeId = header.getNodeId();
+    answeredAsLeader = nodeId != 0 && nodeId == header.getLeader().getNodeId() ? node : null;
+    current.set(node.isAt(leader) ? node : usableLeader().orElse(node));
     failing = PASSED;
     endpoints.forEach(endpoint -> endpoint.refresh(LOOKUP_AGE_MS));
   }
 
   boolean isLeader(Node node) {
-    return node.isAt(leader);
+    return node == answeredAsLeader || node.isAt(leader);
   }
 
   private Optional<Node> usableLeader() {
     return nodes().stream()
-        .filter(node -> isLeader(node) && node.avoided.hasPassed() && node.isUsable())
+        .filter(node -> node.isAt(leader) && node.avoided.hasPassed() && node.isUsable())
         .findFirst();
   }
 

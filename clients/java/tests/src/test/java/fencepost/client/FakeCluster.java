@@ -107,6 +107,11 @@ public final class FakeCluster implements AutoCloseable {
 
   volatile String leader = "";
 
+  volatile long leaderId;
+
+  /** Is added to the ids of the nodes. A change makes them look like load balancers. */
+  volatile long nodeIdOffset;
+
   /** The clients' ends of the open connections. */
   final Set<SocketAddress> connections = ConcurrentHashMap.newKeySet();
 
@@ -242,9 +247,9 @@ public final class FakeCluster implements AutoCloseable {
     return ResponseHeader.newBuilder()
         .setClusterId(ids.get(node))
         .setIssuer("test")
-        .setNodeId(node + 1)
+        .setNodeId(node + 1 + nodeIdOffset)
         .setAppliedIndex(calls.size())
-        .setLeader(Leader.newBuilder().setAddress(leader))
+        .setLeader(Leader.newBuilder().setNodeId(leaderId).setAddress(leader))
         .build();
   }
 

@@ -221,10 +221,14 @@ class PipelineTest {
     while (true) {
       cluster.advanceMs(1_000);
       FakeStream stream = open();
-      Deadline excused = Deadline.after(500);
-      send(LONG_MS, 0).await();
       stream.stuck = true;
-      assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(send(1, 0)));
+      Attempt<?, ?> late = send(LONG_MS, 0);
+      Attempt<?, ?> other = send(LONG_MS, 0);
+      eventually(() -> stream.requests.size() == 3);
+      Deadline excused = Deadline.after(500);
+      stream.answer(stream.last());
+      other.await();
+      late.fail(Status.DEADLINE_EXCEEDED.asException());
       connection.tick();
       cluster.advanceMs(1_000); // The response to the abandoned operation is overdue.
       connection.tick();

@@ -278,6 +278,39 @@ class SlowNodeTest {
   }
 
   @Test
+  void completedCallsExcuseNoProbeBehindALoadBalancer() throws Throwable {
+    whileCompleting(
+        () -> {
+          cluster.nodeIdOffset = 10;
+          nodeInUse();
+          cluster.script =
+              call ->
+                  call.node() == here && !(call.request() instanceof InspectRequest)
+                      ? SILENCE
+                      : null;
+          assertTrue(fail(waiter()).isTimeout());
+          assertTrue(cluster.requests(StatusRequest.class).size() <= 2);
+        });
+  }
+
+  @Test
+  void completionBeforeAnAttemptDoesNotExcuseItsTimeout() throws Exception {
+    answerHere(RenewRequest.class, SILENCE);
+    nodeInUse();
+    assertTrue(fail(renewal().urgent(50)).isTimeout());
+    assertEquals(cluster.address(there), calls.router.current().address);
+  }
+
+  @Test
+  void overloadedLeaderBehindAProxyKeepsItsCalls() throws Exception {
+    cluster.leaderId = here + 1;
+    nodeInUse();
+    answerHere(ListRequest.class, OVERLOADED);
+    fail(newWork());
+    assertNodeHasNotFailed();
+  }
+
+  @Test
   void overloadedLeaderKeepsItsCallsAndGivesThemMoreTime() throws Exception {
     nameLeader(here);
     answerHere(ListRequest.class, OVERLOADED);
@@ -331,7 +364,7 @@ class SlowNodeTest {
     eventually(() -> !node.completesCalls());
     answerHere(RenewRequest.class, OVERLOADED);
     calls.run(renewal());
-    assertEquals(List.of(here, here, here, there), nodesOf(RenewRequest.class).subList(0, 4));
+    assertEquals(List.of(here, there), nodesOf(RenewRequest.class).subList(0, 2));
   }
 
   @Test
@@ -359,6 +392,18 @@ class SlowNodeTest {
     List.of(work, renewal, cleanup).forEach(this::fail);
     assertTrue(work.needsBudget);
     assertFalse(renewal.needsBudget || cleanup.needsBudget);
+  }
+
+  @Test
+  void waitersWatchesAndRenewalsOfTicketsNeedNoBudgetInAnOutage() {
+    cluster.script = call -> NO_LEADER;
+    var watch = new Call<>(Rpc.WATCH, WatchRequest::getDefaultInstance, Deadline.after(LONG_MS));
+    var ticket = new Call<>(Rpc.RENEW, RenewRequest::getDefaultInstance, Deadline.after(LONG_MS));
+    for (Call<?, ?> call : List.of(waiter(), watch, ticket)) {
+      call.freeRetries = Deadline.after(0);
+      fail(call);
+      assertFalse(call.needsBudget);
+    }
   }
 
   @Test
