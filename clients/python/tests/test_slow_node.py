@@ -417,6 +417,24 @@ def test_failovers_waiters_claims_and_cleanup_need_no_budget(
     take.assert_not_called()
 
 
+@pytest.mark.parametrize("method", ["Acquire", "Renew", "Watch"])
+def test_waiters_watches_and_renewals_of_tickets_need_no_budget_in_an_outage(
+    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch, method: str
+) -> None:
+    monkeypatch.setattr(_call, "_FREE_RETRY_SECONDS", 0)
+    monkeypatch.setattr(_slow_node.RetryBudget, "_try_take", take := Mock(return_value=True))
+    with client.hold("r") as lease:
+        ticket = lease.detach(600)
+    before = len(cluster.calls[method])
+    cluster.script(method, *[fail("UNAVAILABLE", effect="none")] * 2)
+    hold(client, wait=PATIENCE)
+    client.renew_ticket(ticket)
+    with client.holders("r") as holders:
+        next(holders)
+        cluster.await_calls(method, before + 3)
+    take.assert_not_called()
+
+
 @pytest.mark.parametrize(("method", "connections"), [("Acquire", 2), ("Release", 4)])
 def test_only_urgent_calls_replace_each_silent_connection(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, method: str, connections: int

@@ -77,6 +77,7 @@ class Calls:
         *,
         wait: float = 0,
         once: bool = False,
+        is_urgent: bool = False,
     ) -> Reply:
         """Like `call_now`, but after the earlier calls of a burst.
 
@@ -94,7 +95,13 @@ class Calls:
                 raise self._failure(self._last_error, budget)
             timeout = self.timeout if once else ATTEMPT_SECONDS
             reply = await self.call_now(
-                request, budget, attempt_timeout=timeout, wait=wait, retry=retry, permit=permit
+                request,
+                budget,
+                attempt_timeout=timeout,
+                wait=wait,
+                retry=retry,
+                permit=permit,
+                is_urgent=is_urgent,
             )
             permit.was_answered = True
             return reply
@@ -110,14 +117,14 @@ class Calls:
         wait: float = 0,
         retry: Callable[[AttemptError], bool] = lambda error: error.retryable,
         permit: Permit | None = None,
+        is_urgent: bool = True,
     ) -> Reply:
         """Sends `request()` until a node answers, or the budget ends.
 
         With a `wait`, an attempt stays open for that long if its node answers probes.
-        New work, which is all but renewals, claims and cleanup, has a `permit`.
+        Only the calls that follow an Acquire of this client have no `permit`.
         """
-        is_new_work = permit is not None
-        is_timed = is_new_work and not wait
+        is_timed = not is_urgent and not wait
 
         async def attempt(node: Node, backoff: Backoff) -> Reply:
             connection, sent, message = node.connection(), _clock.now(), request()
@@ -125,13 +132,11 @@ class Calls:
             timeout = attempt_timeout * backoff.timeout_scale
             if wait:
                 timeout = longest_wait(wait) + self.timeout
-            elif is_new_work:
+            elif is_timed:
                 timeout = max(timeout, node.timeout.seconds(began))
             had_effect = budget.can_have_had_effect
             budget.can_have_had_effect |= isinstance(message, _WITH_EFFECT)
-            call = connection.send(
-                message, min(timeout, budget.remaining()), is_urgent=not is_new_work
-            )
+            call = connection.send(message, min(timeout, budget.remaining()), is_urgent=is_urgent)
             try:
                 if wait:
                     call = self._while_alive(node, connection, call, backoff, budget)
@@ -160,7 +165,15 @@ class Calls:
             return Reply(response, sent)
 
         try:
-            return await self._retry(attempt, budget, retry, is_new_work, wait > 0, permit)
+            return await self._retry(
+                attempt,
+                budget,
+                retry,
+                follows_acquire=permit is None,
+                is_urgent=is_urgent,
+                has_wait=wait > 0,
+                permit=permit,
+            )
         finally:
             if budget.outage:
                 budget.outage.end()
@@ -180,9 +193,12 @@ class Calls:
             call = connection.watch(request, advance)
             await self._while_alive(node, connection, call, backoff, budget)
 
-        # Another node may have room for a watch.
+        # Another node may have room for a watch. It is urgent because it never refills the budget.
         await self._retry(
-            attempt, budget, lambda e: e.retryable or e.code is Code.RESOURCE_EXHAUSTED
+            attempt,
+            budget,
+            lambda e: e.retryable or e.code is Code.RESOURCE_EXHAUSTED,
+            is_urgent=True,
         )
 
     async def watch_once(
@@ -214,7 +230,9 @@ class Calls:
         attempt: Callable[[Node, Backoff], Coroutine[Any, Any, Reply]],
         budget: Budget,
         retry: Callable[[AttemptError], bool],
-        is_new_work: bool = True,
+        *,
+        is_urgent: bool,
+        follows_acquire: bool = False,
         has_wait: bool = False,
         permit: Permit | None = None,
     ) -> Reply:
@@ -223,7 +241,7 @@ class Calls:
         while True:
             node, credentials, sent = None, self._router.credentials, _clock.monotonic()
             try:
-                if self.cluster.needs_verification(is_new_work):
+                if self.cluster.needs_verification(not follows_acquire):
                     await self._verify(ATTEMPT_SECONDS * backoff.timeout_scale, budget)
                 node = self._router.choose(backoff)
                 return await attempt(node, backoff)
@@ -244,16 +262,16 @@ class Calls:
                     backoff.reset()  # Begins the last round.
                 may_retry = retry(error)
                 # A waiter may have a position in the queue, which it keeps only for a short time.
-                is_urgent = not is_new_work or (has_wait and budget.can_have_had_effect)
+                is_urgent_now = is_urgent or (has_wait and budget.can_have_had_effect)
                 if node and (error.is_recall or error.is_excused or error.is_overloaded):
-                    pause = self._router.plan_retry(node, error, backoff, sent, is_urgent)
+                    pause = self._router.plan_retry(node, error, backoff, sent, is_urgent_now)
                 else:
                     self._record_failure(node, error, may_retry)
                     timeouts += error.timed_out
                     # A NAT forgets all connections. Trying each of five would outlast a lease.
                     if error.timed_out and timeouts == 2:
                         for each in self._router.all:
-                            each.retire_if_silent(each.connections[-1], began, is_urgent)
+                            each.retire_if_silent(each.connections[-1], began, is_urgent_now)
                     nodes = self._router.round_of(backoff)
                     pause = backoff.record([node] if node else nodes, error, nodes)
                 if not may_retry:
@@ -262,7 +280,7 @@ class Calls:
                     raise self._failure(old_node or error, budget) from None
                 if not error.is_recall:
                     self._report_failure(error, backoff, budget)
-                is_free = is_urgent or not _takes_a_retry(error, backoff)
+                is_free = is_urgent_now or not _takes_a_retry(error, backoff, has_wait)
                 await _clock.sleep(pause)
                 if not is_free and not await self._retry_budget.take(budget, sent, permit):
                     raise self._failure(old_node or error, budget) from None
@@ -354,12 +372,13 @@ class Calls:
                 attempt.exception()  # Or asyncio logs an error that raced with a cancellation.
 
 
-def _takes_a_retry(error: AttemptError, backoff: Backoff) -> bool:
+def _takes_a_retry(error: AttemptError, backoff: Backoff, has_wait: bool) -> bool:
     """Returns whether the retry of new work after this error needs the budget for retries."""
     if error.is_recall:
         return False
     is_lasting = _clock.monotonic() >= backoff.failing_since + _FREE_RETRY_SECONDS
-    return error.timed_out or error.is_overloaded or is_lasting
+    # Joining a queue does not refill the budget, so waiters would return slowly after an outage.
+    return error.timed_out or error.is_overloaded or (is_lasting and not has_wait)
 
 
 def out_of_time(message: str) -> CallFailedError:

@@ -116,7 +116,7 @@ class TicketRenewal(_TicketCall[None]):
             self._ticket.require_issuer(services.calls.cluster.issuer)
             return pb.RenewRequest(items=[item])
 
-        response, _ = await services.calls.call(request, self._budget)
+        response, _ = await services.calls.call(request, self._budget, is_urgent=True)
         (outcome,) = response.outcomes
         if not outcome.HasField("renewed"):
             raise _refusal(resource, outcome.ended.how)
