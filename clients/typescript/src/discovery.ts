@@ -121,7 +121,8 @@ export class KnownCluster {
     const read = async (node: Node): Promise<NodeStatus> => {
       // The calls of the first survey outlast it, because a late response still reveals a second cluster.
       const signal = isFirst ? undefined : survey.signal;
-      const response = await node.attempt(Cluster.method.status, {}, { timeoutMs, signal, isNewWork: true });
+      // After the first contact, renewals may be waiting for this.
+      const response = await node.attempt(Cluster.method.status, {}, { timeoutMs, signal, isNewWork: isFirst });
       assertMember(node, response.header);
       this.#noteOrigin(node, response.header);
       const answer = { ...response, header: response.header, node };

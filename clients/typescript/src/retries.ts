@@ -167,7 +167,9 @@ export class Retries {
     const pauseMs = Math.max(backoffMs, isBackground ? Math.min(askedMs, BACKGROUND_PAUSE_MS_MAX) : askedMs);
     const isLast = pauseMs >= this.remainingMs();
     const pausedAt = nowMs();
-    const isFree = !isTimeout(error) && !isOverloaded(error) && pausedAt - this.#failingSince < FREE_RETRIES_MS;
+    // Joining a queue does not refill the budget, so waiters would return slowly after an outage.
+    const isLasting = this.call.waitMs === 0 && pausedAt - this.#failingSince >= FREE_RETRIES_MS;
+    const isFree = !isTimeout(error) && !isOverloaded(error) && !isLasting;
     await sleep(Math.min(pauseMs, this.remainingMs()), signal, isBackground);
     if (this.isNewWork && !isFree && !isLast && !this.budget.tryTake()) await this.#waitForBudget(error, signal);
     if (isLast || this.remainingMs() <= 0) throw this.timeoutError(error);

@@ -240,6 +240,30 @@ test("a failover, claims, cleanup and the retries of a waiter need no budget", B
   assert.deepEqual([renew.requests.length, release.requests.length, budget.looks], [3, 3, 0]);
 });
 
+test("a waiting Acquire needs no budget in an outage", BOUNDED, async (t) => {
+  const { client, acquire, step } = await slowCluster(t);
+  const budget = Object.assign(emptyBudget(t), { retries: 2 });
+  acquire.next.push(() => (step(1000), noLeader()), noLeader);
+  await client.hold("a", WAIT, () => {});
+  assert.equal(budget.looks, 0);
+});
+
+test("a later discovery is no new work, because renewals may wait for it", BOUNDED, async (t) => {
+  const { client, node, attemptsOf } = await slowCluster(t);
+  node.header.clusterId = "f".repeat(32);
+  await assert.rejects(client.inspect("a"), /different clusters/);
+  assert.ok(attemptsOf("Status").some(({ isNewWork }) => isNewWork === false));
+});
+
+test("the renewal of a ticket needs no budget", BOUNDED, async (t) => {
+  const { client, renew } = await slowCluster(t);
+  const ticket = await client.hold("a", (lease) => client.detach(lease, TTL_MS));
+  const budget = Object.assign(emptyBudget(t), { retries: 2 });
+  renew.next.push(timeout, overloaded);
+  await client.renewTicket(ticket);
+  assert.equal(budget.looks, 0);
+});
+
 test("a waiting Acquire that has no position needs the budget", BOUNDED, async (t) => {
   const { client, acquire } = await slowCluster(t);
   const budget = Object.assign(emptyBudget(t), { retries: 1 });
