@@ -54,6 +54,9 @@ async fn the_status_warns_of_the_files_of_the_nodes_but_succeeds() {
             .run_command(&["cluster", "status", "--strict"])
             .await;
         let warnings = String::from_utf8(output.stderr).unwrap();
+        // A busy machine adds its own warnings.
+        let lines = warnings.split_inclusive('\n');
+        let warnings: String = lines.filter(|it| !it.contains("CPU time")).collect();
         output.status.success().then_some(warnings)
     };
     let warnings = eventually("all are ready", TIMEOUT, async || status(&cluster).await);

@@ -3,3 +3,4 @@
 mod failover;
 mod listing;
 mod order;
+mod recalls;

@@ -1,6 +1,6 @@
 //! When events are no longer available, the watch ends with an error. It never skips events silently.
 
-use fencepost_proto::v1::{self, issuer_client::IssuerClient};
+use fencepost_proto::v1::{self, issuer_client::IssuerClient, watch_request::What};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 use tonic::{Code, Status, transport::Channel};
 
@@ -75,6 +75,26 @@ async fn a_slow_reader_gets_an_error_and_no_gap() {
     assert!(found.iter().eq(rest));
     let (_, text) = crate::metrics::get(&nodes, 0, "/metrics").await;
     assert!(text.contains("fencepost_watches_lost_total 1"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_watch_outlasts_the_events_of_other_resources() {
+    let _cpu = crate::cpu::reserve().await;
+    let mut nodes = Nodes::prepare(1);
+    nodes.set(0, "history-size", "1MiB");
+    nodes.run_all().await;
+    let request = v1::WatchRequest {
+        what: Some(What::Resource("quiet".to_owned())),
+        progress_ms: 60_000,
+        ..v1::WatchRequest::default()
+    };
+    let (mut idle, start) = Watch::open(nodes.issuer(0), request).await;
+    acquire_and_release_many(&nodes, 600).await;
+    let refused = nodes.issuer(0).watch(watch_after(start.clone())).await;
+    oldest_cursor(&refused.unwrap_err(), &start.cluster_id);
+    let token = acquire_and_release(&mut nodes.issuer(0), "quiet").await;
+    let events = idle.read_events(2).await;
+    assert!(events.iter().all(|event| event.3 == token), "{events:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -90,6 +90,8 @@ pub struct CallFailure {
     pub reason: String,
     /// Only the error details of the protocol can rule out an effect.
     pub has_no_effect: bool,
+    /// Whether `retry_after_ms` is 0.
+    pub asks_to_retry_at_once: bool,
     pub message: String,
 }
 
@@ -98,8 +100,12 @@ impl From<&Status> for CallFailure {
         let info = status.get_details_error_info();
         let info = info.filter(|info| info.domain == "fencepost");
         let effect = info.as_ref().and_then(|info| info.metadata.get("effect"));
+        let retry_after = info
+            .as_ref()
+            .and_then(|info| info.metadata.get("retry_after_ms"));
         Self {
             code: status.code(),
+            asks_to_retry_at_once: retry_after.is_some_and(|ms| ms == "0"),
             has_no_effect: effect.is_some_and(|effect| effect == "none"),
             reason: info.map(|info| info.reason).unwrap_or_default(),
             message: status.message().into(),

@@ -19,6 +19,7 @@ mod harness_faults;
 mod hostile;
 mod isolated_member;
 mod languages;
+mod late_nodes;
 mod lost_volumes;
 mod monitoring;
 mod no_faults;

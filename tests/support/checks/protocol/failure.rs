@@ -20,8 +20,11 @@ pub(super) const DEADLINE_IN_QUEUE: &str = "deadline passed while it waited in t
 
 /// Whether the node has ended this waiting call to find out if its caller is frozen.
 pub(super) fn is_recalled(call: &Call) -> bool {
-    call.failure()
-        .is_some_and(|it| it.message.contains("show that it is not frozen"))
+    call.failure().is_some_and(is_recall)
+}
+
+fn is_recall(failure: &CallFailure) -> bool {
+    failure.message.contains("show that it is not frozen")
 }
 
 /// A node answers up to 50 ms before the deadline, on a clock with another rate.
@@ -52,6 +55,10 @@ fn check_status(failure: &CallFailure) -> Verdict {
         | ("TOO_OLD", Code::Aborted) => false,
         _ => return Err("no call of a run can fail like this".into()),
     };
+    require(
+        failure.asks_to_retry_at_once == is_recall(failure),
+        "a recall, and no other failure, has a retry_after_ms of 0",
+    )?;
     require(
         failure.has_no_effect == has_no_effect,
         "the effect does not fit the reason",

@@ -65,6 +65,7 @@ fn failure(code: Code, reason: &str, has_no_effect: bool, message: &str) -> Call
         code,
         reason: reason.into(),
         has_no_effect,
+        asks_to_retry_at_once: false,
         message: message.into(),
     }
 }
