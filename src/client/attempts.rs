@@ -556,6 +556,52 @@ mod tests {
     }
 
     #[test]
+    fn a_failover_costs_no_budget_and_an_outage_only_that_of_calls_without_a_wait() {
+        for (wait, is_outage_free) in [(Duration::ZERO, false), (ROUND_TIME_MAX, true)] {
+            let mut attempts = attempts(RetryPolicy::Idempotent).with_wait(wait);
+            let mut is_free = |next, after| {
+                attempts.record_cost(&attempt_error(false, next), START.plus(after));
+                !attempts.needs_budget
+            };
+            assert!(is_free(NextStep::TryNextNode, Duration::ZERO));
+            assert!(!is_free(NextStep::BackOff(None), Duration::ZERO));
+            assert!(is_free(NextStep::TryNextNode, FREE_FAILURES_FOR / 2));
+            assert_eq!(
+                is_free(NextStep::TryNextNode, FREE_FAILURES_FOR),
+                is_outage_free
+            );
+            assert!(
+                is_free(NextStep::Excused, FREE_FAILURES_FOR),
+                "it was never sent"
+            );
+        }
+    }
+
+    #[test]
+    fn a_request_that_may_be_in_a_queue_is_urgent() {
+        for (wait, is_new_work) in [(Duration::ZERO, true), (ROUND_TIME_MAX, false)] {
+            let mut attempts = attempts(RetryPolicy::Idempotent)
+                .with_new_work(true)
+                .with_wait(wait);
+            attempts.record_failure(address(), attempt_error(false, NextStep::TryNextNode));
+            assert!(attempts.is_new_work());
+            attempts.record_failure(address(), attempt_error(true, NextStep::TryNextNode));
+            assert_eq!(attempts.is_new_work(), is_new_work);
+        }
+    }
+
+    #[test]
+    fn a_call_makes_one_attempt_without_the_budget_a_second_before_its_deadline() {
+        let (mut attempts, ms) = (attempts(RetryPolicy::Idempotent), Duration::from_millis);
+        let pauses = [0, 8_900, 9_000, 9_000, 9_900]
+            .map(|at| attempts.budget_pause(ms(300), START.plus(ms(at))));
+        assert_eq!(
+            pauses,
+            [Some(300), Some(100), None, Some(300), Some(100)].map(|it| it.map(ms))
+        );
+    }
+
+    #[test]
     fn a_read_never_has_an_effect() {
         let mut attempts = attempts(RetryPolicy::ReadOnly);
         attempts.record_failure(address(), attempt_error(true, NextStep::TryNextNode));

@@ -153,3 +153,58 @@ impl SlowNodes {
         (now.since(*at) < UNREACHABLE_FOR).then_some(address)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn at(ms: u64) -> BootInstant {
+        BootInstant::from_boot(Duration::from_millis(50_000 + ms))
+    }
+
+    fn setup() -> (SlowNodes, Address, Address) {
+        (
+            SlowNodes::new(SECOND),
+            "a:1".parse().unwrap(),
+            "b:1".parse().unwrap(),
+        )
+    }
+
+    #[test]
+    fn the_timeout_follows_the_latest_attempt_at_each_node_for_a_while() {
+        let (mut nodes, node, other) = setup();
+        for (took, timeout) in [(SECOND * 2, SECOND * 5), (SECOND / 10, SECOND * 4 / 10)] {
+            nodes.record_completion(&node, Some(took), at(0));
+            assert_eq!(nodes.pace(&node, at(9_999)).timeout, timeout);
+        }
+        nodes.record_overload(&node, Duration::ZERO, at(0));
+        nodes.record_completion(&node, None, at(0));
+        assert_eq!(nodes.pace(&node, at(0)).timeout, SECOND * 4);
+        assert_eq!(nodes.pace(&node, at(10_000)), Pace::default());
+        assert_eq!(nodes.pace(&other, at(0)), Pace::default());
+    }
+
+    #[test]
+    fn only_a_recent_completion_during_the_attempt_excuses_it() {
+        let (mut nodes, node, other) = setup();
+        nodes.record_completion(&node, None, at(100));
+        assert!(nodes.is_excused(&node, at(0), at(600)));
+        assert!(!nodes.is_excused(&node, at(0), at(601)));
+        assert!(!nodes.is_excused(&node, at(200), at(300)));
+        assert!(!nodes.is_excused(&other, at(0), at(600)));
+    }
+
+    #[test]
+    fn renewals_return_to_a_slow_node_after_a_failure_elsewhere_unless_it_is_silent() {
+        let (mut nodes, node, other) = setup();
+        nodes.record_late_renewal(&node, at(0));
+        nodes.record_failed_renewal(&other, at(100));
+        assert_eq!(nodes.avoided_by_renewals(at(100)), Some(&node));
+        assert_eq!(nodes.avoided_by_renewals(at(2_000)), None);
+        nodes.record_completion(&node, None, at(200));
+        nodes.record_failed_renewal(&other, at(300));
+        assert_eq!(nodes.avoided_by_renewals(at(300)), None);
+    }
+}

@@ -150,18 +150,6 @@ async fn the_client_backs_off_from_an_overloaded_cluster() {
 }
 
 #[tokio::test]
-async fn after_backing_off_the_client_tries_another_node_than_the_overloaded_one() {
-    let busy = failing_node("acquire", || {
-        Action::Fail(Failure::new(Reason::Overloaded, "too much"))
-    })
-    .await;
-    let other = FakeNode::start(|_, _| Action::Answer).await;
-    other.configure(|node| node.leader.clone_from(&busy.address));
-    acquire_grant(&client(&[&busy.address, &other.address], LONG_TIMEOUT)).await;
-    assert_eq!((busy.count("acquire"), other.count("acquire")), (1, 1));
-}
-
-#[tokio::test]
 async fn an_error_keeps_the_last_cause_and_the_leader_hint() {
     // As in tsoracle#417: a client that gave up during an election reported an unrelated error.
     let (_node, client) = refusing_node_and_client(|| {

@@ -16,6 +16,7 @@ mod pipeline;
 mod register;
 mod router;
 mod single_calls;
+mod slow_nodes;
 mod waiting;
 mod watching;
 
