@@ -146,10 +146,20 @@ impl Proxy {
     /// Waits until the proxy has received these bytes, even if it holds them.
     pub async fn wait_for_request(&self, bytes: &[u8]) {
         wait_until("the proxy receives the request", || {
-            let received = &self.link.requests.lock().unwrap().first_bytes;
-            received.windows(bytes.len()).any(|part| part == bytes)
+            self.has_received(bytes)
         })
         .await;
+    }
+
+    /// Whether the first requests contain these bytes, even if the proxy holds them.
+    pub fn has_received(&self, bytes: &[u8]) -> bool {
+        let received = &self.link.requests.lock().unwrap().first_bytes;
+        received.windows(bytes.len()).any(|part| part == bytes)
+    }
+
+    /// The number of connections so far.
+    pub fn connections(&self) -> usize {
+        self.link.requests.lock().unwrap().connections
     }
 
     /// The number of bytes that arrived at the target.
@@ -183,6 +193,7 @@ struct Faults {
 
 #[derive(Default)]
 struct RequestTraffic {
+    connections: usize,
     first_bytes: Vec<u8>,
     bytes_carried: u64,
     /// When a slow link will have sent its queue.
@@ -195,6 +206,7 @@ impl Link {
         let mut connections = JoinSet::new();
         loop {
             let (caller, _) = listener.accept().await.unwrap();
+            self.requests.lock().unwrap().connections += 1;
             let Faults {
                 disconnects,
                 forgets,

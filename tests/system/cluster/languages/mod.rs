@@ -27,6 +27,7 @@ mod driver;
 mod endpoints;
 mod events;
 mod failover;
+mod fake_nodes;
 mod fixture;
 mod following;
 mod hand_over;
@@ -41,6 +42,7 @@ mod network;
 mod outage;
 mod owners;
 mod programs;
+mod recall;
 mod rotation;
 mod routing;
 mod rust_driver;
@@ -52,6 +54,7 @@ mod several_calls;
 mod slot_calls;
 mod slot_marks;
 mod slots;
+mod slow_node;
 mod streams;
 mod throttling;
 mod ticket_faults;
@@ -79,6 +82,7 @@ macro_rules! long_cases {
             $language,
             cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host,
             endpoints::one_endpoint, endpoints::two_clusters, routing::routing,
+            slow_node::slow_node, recall::recalled_waiter,
             failover::failed_nodes, failover::many_leases_on_five_nodes,
             loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access,
             several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores,
@@ -122,7 +126,7 @@ mod rust {
     }
 
     long_cases! { RUST }
-    cases! { RUST, streams::streams }
+    cases! { RUST, slow_node::slow_handshake, streams::streams }
 }
 
 mod go {
@@ -147,6 +151,7 @@ mod python_async {
         cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host, memory::in_memory, memory::outage_in_memory,
         tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
         several_calls::calls_for_several, slot_calls::calls_for_slots,
+        slow_node::slow_node, recall::recalled_waiter,
         outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access
     }
 }

@@ -4,17 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::LeftHow;
-use fencepost_testing::{
-    fake::{Action, FakeNode},
-    proxy::Proxy,
-    waiting::{TIMEOUT, eventually, wait_until},
-};
+use fencepost_testing::{fake::Action, proxy::Proxy, waiting::wait_until};
 use tokio::{sync::Notify, time::sleep};
 use tonic::Status;
 
 use super::{
     commands::{LONG, NO_WAIT, unique},
     driver::Driver,
+    fake_nodes::Nodes,
     fixture::POLL_PAUSE,
     language::{Language, reserve_core},
     trials::meets_deadline,
@@ -32,69 +29,6 @@ pub(super) async fn routing(language: Language) {
         all_forgotten_connections_are_replaced(&driver, &nodes).await;
     };
     tokio::join!(five_nodes, a_distant_second_cluster_is_noticed(language));
-}
-
-/// Fake nodes, each behind a proxy. At first, they name no leader.
-struct Nodes {
-    fakes: Vec<FakeNode>,
-    proxies: Vec<Proxy>,
-}
-
-impl Nodes {
-    async fn start(count: usize) -> Self {
-        let (mut fakes, mut proxies) = (Vec::new(), Vec::new());
-        for _ in 0..count {
-            let fake = FakeNode::start(|_, _| Action::Answer).await;
-            proxies.push(Proxy::start(&fake.address));
-            fakes.push(fake);
-        }
-        let nodes = Self { fakes, proxies };
-        nodes.name_leader("");
-        nodes
-    }
-
-    fn endpoints(&self) -> String {
-        let addresses = self.proxies.iter().map(|proxy| proxy.address().to_string());
-        addresses.collect::<Vec<_>>().join(",")
-    }
-
-    fn name_leader(&self, address: &str) {
-        for fake in &self.fakes {
-            fake.configure(|node| node.leader = address.to_owned());
-        }
-    }
-
-    /// Selects the action of all nodes by the name of the call.
-    fn script(&self, script: impl Fn(&str) -> Action + Clone + Send + Sync + 'static) {
-        for fake in &self.fakes {
-            let script = script.clone();
-            fake.configure(|node| node.script = Box::new(move |call, _| script(call)));
-        }
-    }
-
-    fn count(&self, call: &str) -> usize {
-        self.fakes.iter().map(|fake| fake.count(call)).sum()
-    }
-
-    /// Names `node` as the leader until the client calls it.
-    async fn move_calls(&self, driver: &Driver, node: usize) {
-        self.name_leader(&self.proxies[node].address().to_string());
-        eventually("the client calls the leader", TIMEOUT, async || {
-            sleep(POLL_PAUSE).await;
-            (self.current(driver).await == node).then_some(())
-        })
-        .await;
-        self.name_leader("");
-    }
-
-    /// Makes a call, and returns the node that gets it.
-    async fn current(&self, driver: &Driver) -> usize {
-        let counts = || self.fakes.iter().map(|fake| fake.count("inspect"));
-        let before: Vec<_> = counts().collect();
-        driver.inspect("routed").await;
-        let mut changes = counts().zip(before);
-        changes.position(|(now, before)| now > before).unwrap()
-    }
 }
 
 fn with_slow_status(call: &str, delay_ms: u64) -> Action {
