@@ -1,6 +1,6 @@
 //! Random faults. They begin at random times, and mostly overlap.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use fencepost::Client;
 use fencepost_testing::rng::Rng;
@@ -26,6 +26,8 @@ pub(crate) enum Fault {
     PauseNode,
     /// Long enough for the nodes to notice, but with long timeouts too short for the leader to miss its quorum.
     PauseAllNodes,
+    /// As under a CPU limit, some nodes run for only a part of each 100 ms.
+    LateNodes,
     PauseHolder,
     /// Each direction of each link of one node is held for its own time.
     HoldNode,
@@ -53,12 +55,13 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::Kill,
         Self::PowerOff,
         Self::KillMany,
         Self::Restart,
         Self::PauseNode,
+        Self::LateNodes,
         Self::PauseHolder,
         Self::HoldNode,
         Self::HoldHolder,
@@ -184,6 +187,7 @@ impl Nemesis {
             Fault::PauseHolder => vec![Condition::Paused(
                 *self.rng.pick(&self.control.holder_hosts()),
             )],
+            Fault::LateNodes => return self.make_late(host).await,
             Fault::HoldNode => return self.hold_host(host, self.links(host).collect()).await,
             Fault::HoldHolder => {
                 let holder = *self.rng.pick(&self.control.holder_hosts());
@@ -241,6 +245,18 @@ impl Nemesis {
         };
         let _imposed = self.control.impose(conditions);
         sleep(time).await;
+    }
+
+    async fn make_late(mut self, host: Host) {
+        let (time, pause) = (self.rng.millis(1_000, 6_000), self.rng.millis(50, 90));
+        let late = self.some_nodes(host, 60).map(|host| {
+            let (control, offset) = (&self.control, self.rng.millis(0, 100));
+            async move {
+                sleep(offset).await;
+                throttle(control, host, pause).await
+            }
+        });
+        let _ = timeout(time, join_all(late)).await;
     }
 
     async fn reject_calls(mut self) {
@@ -377,6 +393,17 @@ impl Nemesis {
     fn links(&self, host: Host) -> impl Iterator<Item = (Host, Host)> + use<> {
         let links = self.all_links().into_iter();
         links.filter(move |(from, to)| *from == host || *to == host)
+    }
+}
+
+/// Pauses a node for this part of each period of the kernel's CPU limits.
+pub(crate) async fn throttle(control: &Arc<Control>, host: Host, pause: Duration) -> Infallible {
+    const PERIOD: Duration = Duration::from_millis(100);
+    loop {
+        let paused = control.impose([Condition::Paused(host)]);
+        sleep(pause).await;
+        drop(paused);
+        sleep(PERIOD - pause).await;
     }
 }
 

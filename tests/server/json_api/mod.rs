@@ -5,6 +5,7 @@ mod bursts;
 mod connections;
 mod half_close;
 mod input;
+mod late_node;
 mod locks;
 mod slow_calls;
 

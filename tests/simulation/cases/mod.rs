@@ -4,6 +4,7 @@ mod elections;
 mod floors;
 mod frozen_waiters;
 mod invalid_calls;
+mod late_nodes;
 mod leases;
 mod members;
 mod moves;

@@ -1,0 +1,53 @@
+//! Nodes that are late, as under a CPU limit, take less work at a time and still complete all of it.
+
+use futures_util::future::{join, join_all};
+use tokio::time::sleep;
+
+use super::{check, ms, patient, quiet};
+use crate::{faults::throttle, script::Script};
+
+/// Runs `work` while each of these nodes runs for 25 ms of every 100.
+async fn while_late<T>(script: &Script, hosts: &[u8], work: impl Future<Output = T>) -> T {
+    let late = hosts
+        .iter()
+        .map(|host| throttle(&script.control, *host, ms(75)));
+    tokio::select! {
+        _ = join_all(late) => unreachable!("it never ends"),
+        result = work => result,
+    }
+}
+
+#[test]
+fn late_nodes_keep_their_leader_and_answer_a_burst() {
+    check(quiet, |mut script| async move {
+        let hosts @ [leader, ..] = script.start().await;
+        let term = script.status(leader).await.term;
+        // More than a node reads without turns.
+        while_late(&script, &hosts, script.fill_log(leader, 600)).await;
+        assert_eq!(script.status(leader).await.term, term);
+        script.verify().await;
+    });
+}
+
+#[test]
+fn a_follower_forwards_few_calls_at_a_time_to_a_late_leader() {
+    check(patient, |mut script| async move {
+        let [leader, follower, other] = script.start().await;
+        // Returns how many of 100 calls reach the log before the first is committed.
+        let forwarded_at_once = async || {
+            script.fill_log(follower, 1).await;
+            let before = script.status(leader).await.last_log_index;
+            let slow = script.slow_down(&[follower, other], ms(800));
+            let count = async {
+                sleep(ms(500)).await;
+                let after = script.status(leader).await.last_log_index;
+                drop(slow);
+                after - before
+            };
+            join(count, script.fill_log(follower, 100)).await.0
+        };
+        assert_eq!(forwarded_at_once().await, 100);
+        let count = while_late(&script, &[leader], forwarded_at_once()).await;
+        assert!((1..=64).contains(&count), "{count}");
+    });
+}
