@@ -172,7 +172,9 @@ func (a *attempts) route(ctx context.Context, send sendFunc) (result response, e
 	}
 	if err != nil {
 		_, a.wasCut = err.(streamEnded)
-		if ctx.Err() == nil && !isRecall(err) && !(isBusy(err) && a.node.isCompleting(0)) {
+		isAlive := isRecall(err) || isOverloaded(err) && a.node.isCompleting(0) ||
+			status.Code(err) == codes.DeadlineExceeded && a.node.excusesTimeout(0, a.options.waits)
+		if ctx.Err() == nil && !isAlive {
 			c.router.members.doubt(a.node)
 		}
 		return nil, annotate(a.node.String()+": ", err, "")
@@ -222,6 +224,9 @@ func (a *attempts) send(ctx context.Context, send sendFunc) (result response, er
 	now := r.now()
 	conn.responders.note(result.GetHeader().GetNodeId())
 	conn.completed.mark(now)
+	if !a.options.waits {
+		conn.completed.noteDuration(now-a.sentAt, now)
+	}
 	r.budget.refill(now)
 	if a.followsPace() {
 		a.node.pace.record(now-a.sentAt, now)

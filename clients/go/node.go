@@ -116,6 +116,13 @@ func (n *node) isCompleting(after time.Duration) bool {
 	return n.connection.completed.excuses(after, n.connection.router.now())
 }
 
+// excusesTimeout reports whether the node is only slow, if an attempt that began at a time has timed out.
+func (n *node) excusesTimeout(sentAt time.Duration, waits bool) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.connection.completed.excusesCall(sentAt, n.connection.router.now(), waits)
+}
+
 // hurry lets a race open its next connection despite the dial limit.
 func (n *node) hurry() {
 	select {

@@ -15,6 +15,8 @@ import (
 const (
 	// completionWindow is how long a completed call excuses timeouts.
 	completionWindow = 500 * time.Millisecond
+	// slowCall is the duration above which a completed call excuses timeouts beyond that window.
+	slowCall = 250 * time.Millisecond
 	// paceMemory is how long the duration of one attempt sets the timeout of the next.
 	paceMemory     = 10 * time.Second
 	paceFactor     = 4
@@ -24,9 +26,24 @@ const (
 )
 
 // lastCompletion is when a connection or a stream has last completed a call.
-type lastCompletion struct{ at atomic.Int64 }
+type lastCompletion struct{ at, slowUntil atomic.Int64 }
 
 func (c *lastCompletion) mark(now time.Duration) { c.at.Store(int64(now)) }
+
+// noteDuration records how long a completed call without a wait took. It never shortens an excuse.
+func (c *lastCompletion) noteDuration(took, now time.Duration) {
+	for until := int64(now + min(paceFactor*took, maxSlowTimeout)); took > slowCall; {
+		if old := c.slowUntil.Load(); old >= until || c.slowUntil.CompareAndSwap(old, until) {
+			return
+		}
+	}
+}
+
+// excusesCall also counts a slow call, because a node that is short of CPU time sends its responses in
+// clumps that are seconds apart. It does not for a waiter, whose timeout is that of a probe.
+func (c *lastCompletion) excusesCall(after, now time.Duration, waits bool) bool {
+	return c.excuses(after, now) || !waits && now < time.Duration(c.slowUntil.Load())
+}
 
 // excuses reports whether a call was completed recently, and after a time. For a timeout, that is the
 // start of its attempt: a short lease cannot wait at a node that has failed within the window.

@@ -152,6 +152,26 @@ func TestTimeoutKeepsOnlyAStreamThatCompletesCalls(t *testing.T) {
 	}
 }
 
+func TestSlowCompletionKeepsNodeAndStreamForFourTimesItsDuration(t *testing.T) {
+	for pause, isExcused := range map[time.Duration]bool{0: true, 1500 * ms: false} {
+		simulate(t, func(e *exchange) {
+			if e.method == "Release" && e.at == ms {
+				e.delay(600 * ms)
+			}
+			onStreamed("late", func(*exchange) { time.Sleep(1200 * ms) })(e)
+		}, func(f *fake) {
+			f.openStream()
+			time.Sleep(ms)
+			f.wantError(f.run(noWork), nil)
+			time.Sleep(pause)
+			f.wantError(f.Hold(f.Context(), "late", noWork), nil)
+			time.Sleep(2 * time.Second)
+			equal(f, f.last("Acquire").node == 1, isExcused)
+			equal(f, f.stream(1).ended() == never, isExcused)
+		})
+	}
+}
+
 // slowProbes delays the probes at node 1, where the first Acquire waits for 8 s.
 func slowProbes(delay time.Duration) func(*exchange) {
 	return func(e *exchange) {

@@ -100,12 +100,16 @@ func (p *pipeline) try(ctx context.Context, request *pb.PipelineRequest) (_ *pb.
 	if s == nil {
 		return nil, false, nil
 	}
-	defer func() { p.leave(s, now, err) }()
+	waits := request.GetAcquire().GetWaitMs() > 0
+	defer func() { p.leave(s, now, waits, err) }()
 
 	select {
 	case response, ok := <-responses:
 		if !ok {
 			return nil, true, s.failure
+		}
+		if response.GetFailure() == nil && !waits {
+			s.completed.noteDuration(time.Since(now), p.connection.router.now())
 		}
 		return response, true, failureError(response.GetFailure())
 	case <-ctx.Done():
@@ -174,14 +178,14 @@ func (p *pipeline) probe(s *stream) {
 	}
 }
 
-func (p *pipeline) leave(s *stream, sentAt time.Time, err error) {
+func (p *pipeline) leave(s *stream, sentAt time.Time, waits bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s.callers--
 	// Behind a load balancer, only a new stream can reach another node.
 	r, code := p.connection.router, status.Code(err)
 	hasFailed := code == codes.Unavailable && !isRecall(err) ||
-		code == codes.DeadlineExceeded && !s.completed.excuses(sentAt.Sub(r.epoch), r.now())
+		code == codes.DeadlineExceeded && !s.completed.excusesCall(sentAt.Sub(r.epoch), r.now(), waits)
 	if hasFailed || s != p.current {
 		p.retireLocked(s)
 	} else if s.callers == 0 {
@@ -279,9 +283,9 @@ func (p *pipeline) retireAfterGoAway(ctx context.Context, s *stream) {
 func (p *pipeline) retireIfUnanswered(s *stream, id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	switch _, found := s.unanswered[id]; {
+	switch op, found := s.unanswered[id]; {
 	case !found:
-	case s.completed.excuses(0, p.connection.router.now()):
+	case s.completed.excusesCall(0, p.connection.router.now(), op.waits):
 		time.AfterFunc(attemptTimeout, func() { p.retireIfUnanswered(s, id) })
 	default:
 		p.retireLocked(s)

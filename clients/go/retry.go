@@ -72,7 +72,7 @@ func (a *attempts) failed(err error) time.Duration {
 // afterTimeout chooses the next node, and returns the length of the round.
 func (a *attempts) afterTimeout() (roundLength int) {
 	r := a.client.router
-	if a.node.isCompleting(a.sentAt) {
+	if a.node.excusesTimeout(a.sentAt, a.options.waits) {
 		return a.excuse(a.isUrgent())
 	}
 	// New addresses would not help a cluster that is only slow.
