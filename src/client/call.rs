@@ -250,16 +250,22 @@ impl Shared {
         let slow_nodes = &mut self.view().slow_nodes;
         match error.next {
             NextStep::Excused => slow_nodes.record_late_renewal(address, now),
+            NextStep::BackOff(_) if !slow_nodes.is_completing(address, now) => {
+                slow_nodes.record_late_renewal(address, now)
+            }
             _ => slow_nodes.record_failed_renewal(address, now),
         }
     }
 
     /// The node for the next attempt, and the pace there. After a follower has reported overload, another node comes first.
-    /// After the leader has, a follower could only forward the call to it.
+    /// After the leader has, a follower could only forward the call to it. But an urgent call leaves a leader that completes nothing.
     fn next_node(&self, attempts: &mut Attempts, now: BootInstant) -> Option<(Address, Pace)> {
         let view = self.view();
-        let is_follower = |node: &&Address| view.router.leader() != Some(node);
-        let avoided = attempts.overloaded_node.as_ref().filter(is_follower);
+        let must_leave = |node: &&Address| {
+            view.router.leader() != Some(node)
+                || !(attempts.is_new_work() || view.slow_nodes.is_completing(node, now))
+        };
+        let avoided = attempts.overloaded_node.as_ref().filter(must_leave);
         let recalled_by = attempts.recalled_by.take();
         let address =
             recalled_by.or_else(|| next_avoiding(&view.router, &attempts.tried, avoided, now))?;

@@ -132,7 +132,12 @@ impl SlowNodes {
         completed_at.is_some_and(|at| excuses(at, sent, now))
     }
 
-    /// A renewal is overdue at `address`, with an excuse. Each renewal is a call with one attempt, so the next one learns
+    /// Returns whether the node has completed a call recently. A leader that is cut off fills up too, and completes none.
+    pub(crate) fn is_completing(&self, address: &Address, now: BootInstant) -> bool {
+        self.is_excused(address, BootInstant::from_boot(Duration::ZERO), now)
+    }
+
+    /// A renewal is overdue at `address`, with an excuse, or was refused by a node that completes nothing. Each renewal is a call with one attempt, so the next one learns
     /// from [`avoided_by_renewals`](Self::avoided_by_renewals) that it must try another node.
     pub(crate) fn record_late_renewal(&mut self, address: &Address, now: BootInstant) {
         self.late_renewal = Some((address.clone(), now));

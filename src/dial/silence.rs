@@ -84,8 +84,8 @@ impl<S> Watched<S> {
     fn record_write(&mut self, data: &[u8], context: &Context<'_>) {
         if let Some(watch) = &mut self.watch
             && watch.passed.is_none()
-            && needs_answer(data)
-            && now() >= watch.read_at + watch.limit.interval
+            && (has_ping(data)
+                || (needs_answer(data) && now() >= watch.read_at + watch.limit.interval))
         {
             watch.passed = Some(0);
             watch.timer.as_mut().reset(now() + watch.limit.timeout);
@@ -99,6 +99,13 @@ impl<S> Watched<S> {
 /// end a call or update a window have at most 4 bytes. No ping follows them on an idle connection.
 fn needs_answer(data: &[u8]) -> bool {
     data.first_chunk().is_some_and(|length| *length > [0, 0, 4])
+}
+
+/// hyper times its pings by the last response, and may write one behind a few small frames.
+fn has_ping(data: &[u8]) -> bool {
+    const PING_HEADER: [u8; 9] = [0, 0, 8, 6, 0, 0, 0, 0, 0];
+    let mut starts = data.windows(PING_HEADER.len()).take(64);
+    starts.any(|header| header == PING_HEADER)
 }
 
 impl Watch {
@@ -211,6 +218,15 @@ mod tests {
         sleep(SECOND).await;
         client.write_all(RST_STREAM).await.unwrap();
         assert_eq!(lifetime(&mut client).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_ping_needs_an_answer_also_behind_another_frame_and_soon_after_data() {
+        let (client, _server) = duplex(64);
+        let mut client = Watched::new(client, Some(SilenceLimit::new(SECOND / 2, SECOND)));
+        let frames = [RST_STREAM, &[0; 9], PING, &[0; 13]].concat();
+        client.write_all(&frames).await.unwrap();
+        assert_eq!(lifetime(&mut client).await, Some(1));
     }
 
     #[tokio::test(start_paused = true)]

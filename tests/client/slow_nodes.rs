@@ -223,6 +223,20 @@ async fn after_overload_the_client_stays_at_the_leader_and_leaves_a_follower() {
 }
 
 #[tokio::test]
+async fn a_release_leaves_an_overloaded_leader_that_completes_nothing() {
+    for (since_completion, counts) in [(Duration::ZERO, (2, 0)), (SECOND, (1, 1))] {
+        let setup = Setup::new().await;
+        let grant = acquire_grant(&setup.client).await;
+        setup.script("release", 1, since_completion, overloaded);
+        let release = setup
+            .client
+            .release(&grant.resource, &grant.holder, grant.token.value());
+        release.await.unwrap();
+        assert_eq!(setup.counts("release"), counts);
+    }
+}
+
+#[tokio::test]
 async fn an_empty_budget_slows_only_new_work_and_ends_no_call() {
     let setup = Setup::new().await;
     let grant = acquire_grant(&setup.client).await;

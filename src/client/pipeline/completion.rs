@@ -1,33 +1,77 @@
 //! When a stream or a connection has last [completed](crate::slow_nodes) a call. The address of a node does not say that:
 //! behind a load balancer, one stream may be stuck while another works.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::clock::{BootInstant, Clock};
 use crate::slow_nodes::excuses;
 
+/// How long a connection counts as one to a load balancer, after another node has answered on it.
+const BALANCED_FOR: Duration = Duration::from_secs(60);
+
 pub(super) struct LastCompletion {
     clock: Arc<dyn Clock>,
-    at: Mutex<Option<BootInstant>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    at: Option<BootInstant>,
+    node_id: Option<u64>,
+    balanced_until: Option<BootInstant>,
 }
 
 impl LastCompletion {
     pub(super) fn new(clock: &Arc<dyn Clock>) -> Self {
         Self {
             clock: Arc::clone(clock),
-            at: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
     pub(super) fn record(&self) {
-        *self.at.lock().unwrap_or_else(PoisonError::into_inner) = Some(self.clock.now());
+        self.lock().at = Some(self.clock.now());
+    }
+
+    /// For a single call. Its node may not be that of the other calls on the connection.
+    pub(super) fn record_from(&self, node_id: u64) {
+        let (now, mut state) = (self.clock.now(), self.lock());
+        state.at = Some(now);
+        if state
+            .node_id
+            .replace(node_id)
+            .is_some_and(|last| last != node_id)
+        {
+            state.balanced_until = Some(now.plus(BALANCED_FOR));
+        }
     }
 
     /// Returns whether a timeout after `waited` is excused.
     pub(super) fn excuses(&self, waited: Duration) -> bool {
-        let at = *self.at.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = self.clock.now();
-        at.is_some_and(|at| excuses(at, now.minus(waited), now))
+        let (now, state) = (self.clock.now(), self.lock());
+        state.balanced_until.is_none_or(|until| now >= until)
+            && state
+                .at
+                .is_some_and(|at| excuses(at, now.minus(waited), now))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Environment;
+
+    #[test]
+    fn calls_that_different_nodes_complete_excuse_nothing() {
+        let completion = LastCompletion::new(&Environment::default().clock);
+        completion.record_from(1);
+        assert!(completion.lock().balanced_until.is_none());
+        completion.record_from(2);
+        assert!(!completion.excuses(Duration::from_secs(1)));
     }
 }

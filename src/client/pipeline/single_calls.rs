@@ -175,7 +175,7 @@ impl Slot<'_> {
     ) -> Result<Answer, Status> {
         tokio::select! {
             biased;
-            answer = send(self.channel.channel.clone(), operation, limit) => answer.inspect(|_| self.last_completion.record()),
+            answer = send(self.channel.channel.clone(), operation, limit, self.last_completion) => answer,
             () = self.channel.silence(self.last_completion), if self.class == OperationClass::Wait => Err(Status::unavailable(SILENT)),
         }
     }
@@ -185,6 +185,7 @@ async fn send(
     channel: AuthorizedChannel,
     operation: Operation,
     limit: Duration,
+    last_completion: &LastCompletion,
 ) -> Result<Answer, Status> {
     let mut client = IssuerClient::new(channel);
     macro_rules! call {
@@ -193,7 +194,9 @@ async fn send(
                 Operation::$variant(message) => {
                     let mut request = Request::new(message);
                     request.set_timeout(limit.min(TIMEOUT_MAX));
-                    Answer::$variant(client.$method(request).await?.into_inner())
+                    let response = client.$method(request).await?.into_inner();
+                    last_completion.record_from(response.header.as_ref().map_or(0, |header| header.node_id));
+                    Answer::$variant(response)
                 }
             )*}
         };
