@@ -48,6 +48,6 @@ fn a_follower_forwards_few_calls_at_a_time_to_a_late_leader() {
         };
         assert_eq!(forwarded_at_once().await, 100);
         let count = while_late(&script, &[leader], forwarded_at_once()).await;
-        assert!((1..=64).contains(&count), "{count}");
+        assert!((1..=32).contains(&count), "{count}");
     });
 }

@@ -30,7 +30,7 @@ const WINDOW_MIN: usize = 128;
 const PROPOSALS_PER_WINDOW: usize = 32;
 
 /// The window for forwarded calls while this node or the leader is late. Each costs several times as much as a call on a stream.
-const LATE_FORWARD_WINDOW: usize = 32;
+const LATE_FORWARD_WINDOW: usize = 16;
 
 /// Renewals share log entries, and must keep up even if commits are slow.
 const RENEWAL_WINDOWS: usize = 16;

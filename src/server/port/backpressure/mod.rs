@@ -36,13 +36,16 @@ pub(crate) use load::ConnectionLoad;
 /// Some hundred calls. This much work can arrive before the node notices that it is late.
 const ALLOWANCE_BYTES: isize = 32 << 10;
 
-/// What a connection may read in its turn: some dozen calls. A step of a handshake counts as much.
-const TURN_BYTES: usize = 4 << 10;
+/// What a connection may read in its turn: about a dozen calls. With more, each of many connections would wait for seconds.
+const TURN_BYTES: usize = 1 << 10;
+
+/// A step of a handshake counts as this many turns.
+const HANDSHAKE_STEP_TURNS: usize = 4;
 
 /// The turns that are handed out together if the node is on time, if it is late but has nothing else to do, and otherwise.
-const TURNS_ON_TIME: usize = 32;
-const TURNS_WHEN_IDLE: usize = 4;
-const TURNS_WHEN_BUSY: usize = 1;
+const TURNS_ON_TIME: usize = 64;
+const TURNS_WHEN_IDLE: usize = 16;
+const TURNS_WHEN_BUSY: usize = 4;
 
 /// A yield that returns this soon has found little else to run.
 const IDLE_YIELD_MAX: Duration = Duration::from_micros(200);
@@ -190,7 +193,7 @@ impl ReadTurns {
         }
         ready!(self.poll_turn(context));
         self.handshake_group = Group::BegunHandshakes;
-        self.record_read(TURN_BYTES);
+        self.record_read(HANDSHAKE_STEP_TURNS * TURN_BYTES);
         Poll::Ready(())
     }
 

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 
 use tokio::sync::oneshot;
 
+use super::HANDSHAKE_STEP_TURNS;
+
 /// Connections that share their turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Group {
@@ -39,7 +41,7 @@ impl TurnQueue {
         started
     }
 
-    /// Starts up to `count` turns. Returns whether requests remain.
+    /// Starts requests until they have used `count` turns. Returns whether requests remain.
     pub(super) fn start(&mut self, mut count: usize) -> bool {
         while count > 0
             && let Some(group) = self.rotation.pop_front()
@@ -50,7 +52,10 @@ impl TurnQueue {
                 Group::BegunHandshakes | Group::Caller(_) => requests.get_mut().pop_front(),
             };
             if next.is_some_and(|start| start.send(()).is_ok()) {
-                count -= 1;
+                count = count.saturating_sub(match group {
+                    Group::NewHandshakes | Group::BegunHandshakes => HANDSHAKE_STEP_TURNS,
+                    Group::Caller(_) => 1,
+                });
             }
             if requests.get().is_empty() {
                 requests.remove();
