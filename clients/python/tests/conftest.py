@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from fake_cluster import PATIENCE, FakeCluster
 
-from fencepost import Client, _clock, _connection, _discovery, _fork, _operation, _runtime
+from fencepost import Client, _clock, _connection, _discovery, _fork, _node, _operation, _runtime
 
 
 class Clock:
@@ -21,6 +21,12 @@ def _no_variables(monkeypatch):
     for name in list(os.environ):
         if name.startswith("FENCEPOST_"):
             monkeypatch.delenv(name)
+
+
+@pytest.fixture(autouse=True)
+def _no_slow_calls(monkeypatch):
+    """Keeps a stall of this process from excusing a later timeout."""
+    monkeypatch.setattr(_node, "_SLOW_CALL_SECONDS", PATIENCE)
 
 
 @pytest.fixture(autouse=True)

@@ -187,6 +187,28 @@ def test_timeout_is_not_excused(
     assert route(cluster, "Acquire") == [0, 1]
 
 
+@pytest.mark.parametrize(("seconds_later", "nodes"), [(1, [0, 0]), (5, [0, 1])])
+def test_slow_completion_keeps_the_node_for_five_seconds(
+    cluster: FakeCluster,
+    client: Client,
+    monkeypatch: pytest.MonkeyPatch,
+    seconds_later: float,
+    nodes: list[int],
+) -> None:
+    def skip(seconds: float) -> None:
+        monotonic = _clock.monotonic
+        monkeypatch.setattr(_clock, "monotonic", lambda: monotonic() + seconds)
+
+    client.inspect("r")
+    monkeypatch.setattr(_node, "_SLOW_CALL_SECONDS", 1)
+    cluster.script("Inspect", lambda _: skip(2))
+    client.inspect("r")
+    skip(seconds_later)
+    cluster.script("Acquire", time_out)
+    hold(client)
+    assert route(cluster, "Acquire") == nodes
+
+
 def test_answered_probes_excuse_no_timeout(cluster: FakeCluster, client: Client) -> None:
     def time_out_after_probes(call: Any) -> None:
         cluster.await_calls("Status", len(cluster.calls["Status"]) + 2)

@@ -9,6 +9,7 @@ import type { ChannelCredentials, ChannelOptions, ClientUnaryCall, ServiceError 
 import { after, afterReading, nowMs, onAbort } from "./clock.js";
 import { sharedByCopies } from "./copies.js";
 import { CallFailedError } from "./errors.js";
+import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
 import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { CallMetadata, leaveBaggageBehind } from "./metadata.js";
 import type { Operation } from "./pipeline.js";
@@ -92,13 +93,15 @@ export class Connection {
     whileOpen?: (fail: (error: Error) => void) => () => void,
   ): Promise<MessageShape<O>> {
     const started = nowMs();
+    const waits = whileOpen !== undefined;
+    const isProbe = method.name === Cluster.method.status.name;
     if (!isBackground) this.#hadForegroundCall = true;
     return new Promise((resolve, reject) => {
       let call: Pick<ClientUnaryCall, "cancel" | "getPeer"> | undefined;
       const finish = (error?: Error) => {
         if (!this.#calls.delete(fail)) return;
         // Behind a load balancer, a stream would stay at the node that fails.
-        if (isTimeout(error)) this.#pipelines.retireIfStuckSince(started);
+        if (isTimeout(error)) this.#pipelines.retireIfStuckSince(started, waits || isProbe);
         else if (isRetryable(error) && !isNodeAtLimit(error) && !isRecall(error)) this.#pipelines.retire();
         for (const stop of stops) stop?.();
         if (this.isRetired) this.retire();
@@ -109,7 +112,8 @@ export class Connection {
         finish(error);
       };
       const onResponse = (response: unknown) => {
-        this.#recordResponse(method, response);
+        if (isCompletion(method, response)) this.progress.record(started, waits);
+        this.#recordResponder(response);
         resolve(response as MessageShape<O>);
         finish();
       };
@@ -149,6 +153,7 @@ export class Connection {
         const operation = { case: method.localName, value: request } as Operation["request"];
         leaveStream = this.#pipelines.send({
           request: operation,
+          started,
           timeoutMs: wholeMs,
           onResponse,
           onFailure: fail,
@@ -206,8 +211,7 @@ export class Connection {
     this.retire();
   }
 
-  #recordResponse(method: DescMethod, response: unknown): void {
-    if (isCompletion(method, response)) this.progress.record();
+  #recordResponder(response: unknown): void {
     const nodeId = (response as { header?: ResponseHeader }).header?.nodeId;
     this.#nodeId ??= nodeId;
     if (nodeId !== this.#nodeId) this.isBalanced = true;

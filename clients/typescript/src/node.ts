@@ -111,6 +111,10 @@ export class Node {
     return this.#connections.some(({ progress }) => progress.isRecent(sinceMs));
   }
 
+  excusesTimeout(sinceMs: number, isProbed: boolean): boolean {
+    return this.#connections.some(({ progress }) => progress.excuses(sinceMs, isProbed));
+  }
+
   retireIfSilentSince(sinceMs: number, isNewWork: boolean): void {
     this.#connections.at(-1)?.retireIfSilentSince(sinceMs, isNewWork);
   }

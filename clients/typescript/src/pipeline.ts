@@ -32,6 +32,7 @@ export type PipelineCall = ClientDuplexStream<Request, PipelineResponse>;
 /** One attempt, which can also be made as a single call. */
 export interface Operation {
   request: NonNullable<Request["operation"]>;
+  started: number;
   timeoutMs: number;
   onResponse(response: unknown): void;
   onFailure(error: StatusError): void;
@@ -95,7 +96,8 @@ export class Pipeline {
     const id = this.#awaited.get(operation);
     if (id && this.#sent.has(id)) {
       const leftAt = nowMs();
-      after(ABANDONED_MS, () => this.#sent.has(id) && !this.progress.isRecent(leftAt) && this.retire(), true);
+      const waits = limitOf(operation) === "waits";
+      after(ABANDONED_MS, () => this.#sent.has(id) && !this.progress.excuses(leftAt, waits) && this.retire(), true);
     }
     if (this.#unsent.delete(operation)) this.#counts[limitOf(operation)] -= 1;
     if (!(this.#awaited.delete(operation) || this.#expected.delete(operation)) || this.#awaited.size > 0) return;
@@ -173,7 +175,7 @@ export class Pipeline {
     if (!operation) return;
     this.#sent.delete(Number(id));
     this.#counts[limitOf(operation)] -= 1;
-    if (answer.case === operation.request.case) this.progress.record();
+    if (answer.case === operation.request.case) this.progress.record(operation.started, limitOf(operation) === "waits");
     if (!this.#awaited.has(operation)) return;
     if (answer.case === operation.request.case) operation.onResponse(answer.value);
     else if (answer.case === "failure") operation.onFailure(StatusError.fromFailure(this.label, answer.value));

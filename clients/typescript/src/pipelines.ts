@@ -60,8 +60,8 @@ export class Pipelines {
   }
 
   /** Retires the stream after a timeout, unless it still completes other calls. */
-  retireIfStuckSince(sinceMs: number): void {
-    if (!this.#current?.progress.isRecent(sinceMs)) this.retire();
+  retireIfStuckSince(sinceMs: number, isProbed: boolean): void {
+    if (!this.#current?.progress.excuses(sinceMs, isProbed)) this.retire();
   }
 
   #onRetired(why: Retirement): void {

@@ -7,6 +7,7 @@ import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
 import { Guard, type AdmitResponse } from "./gen/fencepost/v1/guard_pb.js";
 
 const RECENT_MS = 500;
+const SLOW_CALL_MS = 250;
 const DURATION_KEPT_MS = 10_000;
 /** A node refuses a call that has waited for half of its timeout, so this lets the delay double. */
 const TIMEOUT_PER_DURATION = 4;
@@ -21,9 +22,20 @@ export function isCompletion(method: DescMethod, response: unknown): boolean {
 /** When a connection or a stream last completed a call. */
 export class Progress {
   #completedAt = -Infinity;
+  #slowUntil = -Infinity;
 
-  record(): void {
-    this.#completedAt = nowMs();
+  record(started: number, waits: boolean): void {
+    const now = (this.#completedAt = nowMs());
+    if (waits || now - started <= SLOW_CALL_MS) return;
+    this.#slowUntil = Math.max(this.#slowUntil, now + Math.min(TIMEOUT_PER_DURATION * (now - started), TIMEOUT_MS_MAX));
+  }
+
+  /**
+   * Whether a timeout means that the node is slow. If it is short of CPU time, its responses come in clumps that are
+   * seconds apart, so a slow completion counts for longer. It does not for a probe, or a waiter that fails with it.
+   */
+  excuses(sinceMs: number, isProbed: boolean): boolean {
+    return this.isRecent(sinceMs) || (!isProbed && nowMs() < this.#slowUntil);
   }
 
   /** Whether it has just completed a call. One before `sinceMs` says nothing about an attempt that began then. */

@@ -111,7 +111,7 @@ export class Retries {
   /** Whether the node is only slow or has recalled a waiter, so that the failure does not count against it. */
   isExcused({ node, started }: Attempt, error: StatusError): boolean {
     if (!node) return false;
-    if (isTimeout(error)) return node.makesProgress(started);
+    if (isTimeout(error)) return node.excusesTimeout(started, this.call.waitMs > 0);
     // A leader that is cut off fills up too, and an urgent call cannot wait until it notices.
     if (isOverloaded(error)) return node === this.router.leader && (this.isNewWork || node.makesProgress());
     return this.call.waitMs > 0 && isRecall(error);

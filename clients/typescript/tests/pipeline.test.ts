@@ -283,6 +283,21 @@ for (const isStuck of [false, true]) {
   });
 }
 
+for (const isExcused of [true, false]) {
+  test(`a slow completion ${isExcused ? "keeps node and stream" : "excuses no later timeout"}`, BOUNDED, async (t) => {
+    const { hold, open, step, acquire, release } = await stoppedCluster(t);
+    await open();
+    const retirements = t.mock.method(StreamPause.prototype, "start");
+    const failures = t.mock.method(Router.prototype, "avoid");
+    release.next.push(() => (step(300), {}));
+    await hold();
+    step(isExcused ? 1000 : 1201);
+    acquire.next.push(failure(status.DEADLINE_EXCEEDED));
+    await hold();
+    assert.deepEqual([failures.mock.callCount(), retirements.mock.callCount()], isExcused ? [0, 0] : [1, 1]);
+  });
+}
+
 for (const cause of ["GOAWAY", "a change of credentials"]) {
   test(`${cause} retires a stream, whose waiter stays`, BOUNDED, async (t) => {
     const { client, node, open, acquire } = await stoppedCluster(t);

@@ -142,6 +142,8 @@ class Calls:
                     call = self._while_alive(node, connection, call, backoff, budget)
                 response = await call
             except AttemptError as error:
+                # The timeout of a waiter is that of a probe.
+                error.is_excused |= error.timed_out and not wait and connection.is_slow()
                 is_busy = error.is_excused or (error.is_overloaded and node in self._router.leaders)
                 if is_timed and is_busy:
                     node.timeout.record(began, is_completed=False)
@@ -158,7 +160,7 @@ class Calls:
                     raise AttemptError(f"{node} is no longer a member") from None
                 raise
             self._accept(node, number, response)
-            connection.completed_at = _clock.monotonic()
+            connection.record_completion(began, has_wait=wait > 0)
             self._retry_budget.add()
             if is_timed:
                 node.timeout.record(began, is_completed=True)
@@ -263,15 +265,16 @@ class Calls:
                 may_retry = retry(error)
                 # A waiter may have a position in the queue, which it keeps only for a short time.
                 is_urgent_now = is_urgent or (has_wait and budget.can_have_had_effect)
+                # A NAT forgets all connections. Trying each of five would outlast a lease.
+                is_unanswered = error.timed_out and not error.saw_completions
+                timeouts += is_unanswered
+                if is_unanswered and timeouts == 2:
+                    for each in self._router.all:
+                        each.retire_if_silent(each.connections[-1], began, is_urgent_now)
                 if node and (error.is_recall or error.is_excused or error.is_overloaded):
                     pause = self._router.plan_retry(node, error, backoff, sent, is_urgent_now)
                 else:
                     self._record_failure(node, error, may_retry)
-                    timeouts += error.timed_out
-                    # A NAT forgets all connections. Trying each of five would outlast a lease.
-                    if error.timed_out and timeouts == 2:
-                        for each in self._router.all:
-                            each.retire_if_silent(each.connections[-1], began, is_urgent_now)
                     nodes = self._router.round_of(backoff)
                     pause = backoff.record([node] if node else nodes, error, nodes)
                 if not may_retry:

@@ -98,7 +98,7 @@ class GrpcConnection(Connection):
         except AttemptError as error:
             error.can_have_had_effect |= was_sent
             if error.timed_out:
-                error.is_excused = self.is_completing(began)
+                error.is_excused = error.saw_completions = self.is_completing(began)
                 self._node.retire_if_silent(self, began, is_urgent)
             raise
         response = call.result()

@@ -21,6 +21,9 @@ Code = grpc.StatusCode
 PROBE_SECONDS = 0.5
 # A node that has completed a call so recently is slow, not dead.
 _COMPLETING_SECONDS = 0.5
+# A call that took longer excuses timeouts for four times its duration, up to the maximum.
+_SLOW_CALL_SECONDS = 0.25
+_SLOW_SECONDS_MAX = 5.0
 # A connection counts as one to a load balancer for so long after another node has answered on it.
 _BALANCED_SECONDS = 60.0
 # How long new work waits for the first response on a connection. A busy node accepts it late.
@@ -61,6 +64,8 @@ class AttemptError(Exception):
         # A node may notice the deadline first, and cancel the call.
         self.timed_out = code in (Code.DEADLINE_EXCEEDED, Code.CANCELLED)
         # Whether it timed out while the node completed other calls.
+        self.saw_completions = False
+        # Whether it did so, or timed out soon after a slow completion.
         self.is_excused = False
         delay = (info or {}).get("retry_after_ms", "")
         self.retry_after = int(delay) / 1000 if delay.isdecimal() else 0.0
@@ -94,7 +99,8 @@ class Connection(ABC):
         self.is_closed = False
         self.status: StatusResponse | None = None  # from the last probe
         # When it last returned a response that needs the leader. A cut-off node answers `Status`.
-        self.completed_at = -math.inf
+        self._completed_at = -math.inf
+        self._slow_until = -math.inf
         self._opened_at = math.inf
         self._received_at = -math.inf
         self._node_id = 0
@@ -132,14 +138,23 @@ class Connection(ABC):
         is_new = _clock.monotonic() < self._opened_at + _HANDSHAKE_SECONDS
         return is_new and self._received_at == -math.inf
 
-    def is_completing(self, since: float = -math.inf) -> bool:
-        """Returns whether its node has just completed a call, and after `since`.
+    def record_completion(self, began: float, *, has_wait: bool) -> None:
+        now = self._completed_at = _clock.monotonic()
+        if not has_wait and (took := now - began) > _SLOW_CALL_SECONDS:
+            self._slow_until = max(self._slow_until, now + min(4 * took, _SLOW_SECONDS_MAX))
 
-        Behind a load balancer, the calls that one node completes say nothing about another.
-        """
-        now = _clock.monotonic()
-        is_balanced = now < self._node_changed_at + _BALANCED_SECONDS
-        return not is_balanced and self.completed_at > max(since, now - _COMPLETING_SECONDS)
+    def is_completing(self, since: float = -math.inf) -> bool:
+        """Returns whether its node has just completed a call, and after `since`."""
+        after = max(since, _clock.monotonic() - _COMPLETING_SECONDS)
+        return not self._is_balanced() and self._completed_at > after
+
+    def is_slow(self) -> bool:
+        """A node that is short of CPU time sends its responses in clumps that are seconds apart."""
+        return not self._is_balanced() and _clock.monotonic() < self._slow_until
+
+    def _is_balanced(self) -> bool:
+        """Behind a load balancer, the calls that one node completes say nothing about another."""
+        return _clock.monotonic() < self._node_changed_at + _BALANCED_SECONDS
 
     def _record_response(self, node_id: int) -> None:
         self._received_at = _clock.monotonic()
