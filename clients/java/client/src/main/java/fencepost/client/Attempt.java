@@ -125,6 +125,10 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   }
 
   /** Returns whether its connection has completed other calls meanwhile. */
+  boolean sawCompletions() {
+    return connection != null && connection.progress.isRecentDuring(this);
+  }
+
   boolean isTimeoutExcused() {
     return connection != null && connection.progress.excuses(this);
   }
@@ -180,8 +184,8 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     if (rpc.operation().hasResponse().test(answer)) {
       R message = rpc.operation().getResponse().apply(answer);
       connection.noteResponder(rpc.header().apply(message).getNodeId());
-      pipeline.progress.noteCompletion();
-      connection.progress.noteCompletion();
+      pipeline.progress.noteCompletion(this);
+      connection.progress.noteCompletion(this);
       response.complete(message);
     } else {
       fail(Status.INTERNAL.withDescription("a response of another type").asRuntimeException());
@@ -193,7 +197,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     connection.received();
     connection.noteResponder(rpc.header().apply(message).getNodeId());
     if (rpc.needsLeader()) {
-      connection.progress.noteCompletion();
+      connection.progress.noteCompletion(this);
     }
     if (isAwaited.test(message)) {
       response.complete(message);

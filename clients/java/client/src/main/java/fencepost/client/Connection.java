@@ -170,7 +170,7 @@ final class Connection {
           }
           var failure = CallFailedException.of(null, error);
           // Behind a load balancer, other nodes complete calls while that of a waiter is frozen.
-          if (failure.isTimeout() && probe.isTimeoutExcused() && balanced.hasPassed()) {
+          if (failure.isTimeout() && probe.sawCompletions() && balanced.hasPassed()) {
             // The node is only slow, or has frozen a moment ago.
             nextProbe = Deadline.after(0);
           } else if (failure.isRetryable() && failure.code() != Status.Code.RESOURCE_EXHAUSTED) {

@@ -68,7 +68,12 @@ final class Failover {
       // one refuses the retry immediately.
       return 0;
     }
-    int roundLength = isSlow ? atSlowNode(call, node, failure) : leave(call, node, failure);
+    // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
+    boolean sawCompletions = attempt != null && attempt.sawCompletions();
+    if (failure.isTimeout() && !sawCompletions && ++call.timeouts == 2) {
+      router.nodes().forEach(each -> each.suspectIfSilentSince(call.startNanos, !call.isUrgent()));
+    }
+    int roundLength = isSlow ? atSlowNode(call, node, failure) : leave(call, node);
     return call.backoff.pauseAfter(failure, roundLength);
   }
 
@@ -116,11 +121,7 @@ final class Failover {
   }
 
   /** Treats the node as failed, and returns the length of a round. */
-  private int leave(Call<?, ?> call, Node node, CallFailedException failure) {
-    // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
-    if (failure.isTimeout() && ++call.timeouts == 2) {
-      router.nodes().forEach(each -> each.suspectIfSilentSince(call.startNanos, !call.isUrgent()));
-    }
+  private int leave(Call<?, ?> call, Node node) {
     router.search();
     if (node == null) {
       return 1;

@@ -186,7 +186,7 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   private boolean seemsStuck() {
     unanswered.forEach(
         (id, attempt) -> {
-          if (attempt.probeMs == 0 && progress.isRecent()) {
+          if (attempt.probeMs == 0 && (progress.isRecent() || progress.isSlow())) {
             abandoned.remove(id);
           } else if (attempt.response.isDone()) {
             abandoned.putIfAbsent(id, Moment.now(wallClock));

@@ -17,6 +17,7 @@ import fencepost.v1.IssuerOuterClass.ReleaseRequest;
 import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.WatchRequest;
+import io.grpc.Context;
 import io.grpc.Status;
 import java.util.List;
 import java.util.Map;
@@ -297,8 +298,53 @@ class SlowNodeTest {
   void completionBeforeAnAttemptDoesNotExcuseItsTimeout() throws Exception {
     answerHere(RenewRequest.class, SILENCE);
     nodeInUse();
+    eventually(() -> !isSlow());
     assertTrue(fail(renewal().urgent(50)).isTimeout());
     assertEquals(cluster.address(there), calls.router.current().address);
+  }
+
+  @Test
+  void slowCompletionKeepsNodeAndStreamForFiveSeconds() throws Exception {
+    cluster.onStream = stream -> {};
+    Attempt<?, ?> opening;
+    do {
+      opening = sendAcquire();
+      opening.await();
+    } while (!opening.isOnStream());
+    FakeStream stream = cluster.streams.get(cluster.streams.size() - 1);
+    stream.stuck = true;
+    int sent = stream.requests.size();
+    Attempt<?, ?> slow = sendAcquire();
+    eventually(() -> stream.requests.size() > sent);
+    Thread.sleep(1_250);
+    stream.answer(stream.last());
+    slow.await();
+    Thread.sleep(1_000);
+    for (boolean isExcused : List.of(true, false)) {
+      eventually(() -> isSlow() == isExcused);
+      Attempt<?, ?> late = sendAcquire();
+      assertTrue(late.isOnStream());
+      node.status(LONG_MS).get(); // With this sign of life, the connection stays.
+      late.fail(Status.DEADLINE_EXCEEDED.asException());
+      answerHere(RenewRequest.class, FakeCluster.error(Status.DEADLINE_EXCEEDED, Map.of()));
+      assertTrue(fail(renewal()).isTimeout());
+      assertEquals(isExcused, calls.router.current() == node);
+      assertEquals(isExcused, sendAcquire().isOnStream());
+    }
+  }
+
+  /** Returns whether a timeout would be excused without another completion. */
+  private boolean isSlow() {
+    var attempt = Node.statusAttempt(LONG_MS);
+    node.send(attempt, false);
+    return attempt.isTimeoutExcused();
+  }
+
+  private Attempt<?, ?> sendAcquire() {
+    var request = AcquireRequest.newBuilder().setResource("r").setTtlMs(LONG_MS).build();
+    var attempt = new Attempt<>(Context.ROOT, Rpc.ACQUIRE, request, any -> true, LONG_MS, 0);
+    node.send(attempt, true);
+    return attempt;
   }
 
   @Test
