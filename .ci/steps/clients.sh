@@ -75,6 +75,12 @@ step_zones_benchmark() {
     FENCEPOST_BINARY="$(debug_binary)" benches/zones/run --rounds 1 --warm-up 1 --allow-busy
 }
 
+# Runs each case of benches/overload once, with fewer calls and a whole core. Its figures mean nothing.
+step_overload_benchmark() {
+    CGO_ENABLED=0 go -C benches/overload/clients vet .
+    FENCEPOST_TEST_BINARY="$(debug_binary)" MILLICORES=1000 BURST=500 CALLS=800 benches/overload/run
+}
+
 # Runs subcommands of each script in .ci/clients. Two languages run at a time, because each often waits for downloads.
 each_client() {
     export -f one_client

@@ -13,9 +13,6 @@ import (
 	"go.uber.org/zap"
 )
 
-// callTimeout is the default of fencepost. etcd's library has none.
-const callTimeout = 10 * time.Second
-
 type etcdClient struct {
 	*clientv3.Client
 	// session is shared by all short locks, so that each takes two calls, as with fencepost.

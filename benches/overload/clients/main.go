@@ -23,6 +23,8 @@ var (
 const (
 	shortTTL = 5 * time.Second
 	longTTL  = 30 * time.Second
+	// callTimeout is the default of fencepost. etcd's library has none.
+	callTimeout = 10 * time.Second
 	// normalRate is the locks per second before and after the burst.
 	normalRate = 100
 )
@@ -112,13 +114,13 @@ func herd() {
 }
 
 // burst offers the normal rate for 3 s, the peak for 5 s, and the normal rate again, while the clients keep 100 long leases.
-// It prints the percentage of the locks started 20 to 30 s after the peak that were taken within 1 s, and the lost leases.
+// Of the locks started 20 to 30 s after the peak, it prints the percentages taken within 10 s and within 1 s. The lost leases follow.
 func burst() {
 	clients := make([]client, *count)
 	for n := range clients {
 		clients[n] = connect()
 	}
-	var served, lost atomic.Int64
+	var served, prompt, lost atomic.Int64
 	for n := range 100 {
 		check(clients[n%*count].keep(fmt.Sprint("busy/held/", n), longTTL, func() { lost.Add(1) }))
 	}
@@ -129,16 +131,23 @@ func burst() {
 	offer(normalRate, 3*time.Second, unmeasured)
 	offer(*peak, 5*time.Second, unmeasured)
 	offer(normalRate, 20*time.Second, unmeasured)
-	offer(normalRate, 10*time.Second, func(n int64) {
+	const measured = 10 * normalRate
+	offer(normalRate, measured*time.Second/normalRate, func(n int64) {
 		began := time.Now()
 		cycle(n, func() {
-			if time.Since(began) <= time.Second {
+			took := time.Since(began)
+			if took <= callTimeout {
 				served.Add(1)
+			}
+			if took <= time.Second {
+				prompt.Add(1)
 			}
 		})
 	})
-	time.Sleep(time.Second)
-	fmt.Println(100*served.Load()/(10*normalRate), lost.Load())
+	for end := time.Now().Add(callTimeout); served.Load() < measured && time.Now().Before(end); {
+		time.Sleep(100 * time.Millisecond)
+	}
+	fmt.Printf("%d/%d %d\n", 100*served.Load()/measured, 100*prompt.Load()/measured, lost.Load())
 }
 
 func main() {
