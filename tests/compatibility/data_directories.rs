@@ -104,7 +104,7 @@ fn assert_continues(cluster: &RecordedCluster) {
             &json!(grants),
             &shell.json("list")["grants"],
             // The leader removes the waiters after 2 s, so another test checks them.
-            &["remaining_ms", "queue"],
+            &["age_ms", "remaining_ms", "queue"],
         );
         for mark in cluster.reported("marks") {
             let line = format!("guard high-water {}", mark["resource"]);

@@ -166,8 +166,12 @@ fn metrics(page: &str) -> Inventory {
             for (label, value) in labels.split(',').filter_map(|label| label.split_once('=')) {
                 offered.add(name, format!("{label}="));
                 // Which calls fail before the first election depends on timing.
-                if label != "le" && !["fencepost_build_info", "fencepost_failures"].contains(&name)
-                {
+                let varying = [
+                    "fencepost_build_info",
+                    "fencepost_cluster_info",
+                    "fencepost_failures",
+                ];
+                if label != "le" && !varying.contains(&name) {
                     offered.add(name, format!("{label}={value}"));
                 }
             }
