@@ -35,6 +35,8 @@ fn a_follower_forwards_few_calls_at_a_time_to_a_late_leader() {
         let [leader, follower, other] = script.start().await;
         // Returns how many of 100 calls reach the log before the first is committed.
         let forwarded_at_once = async || {
+            // The leader needs two late ticks, and the follower a reply after them.
+            sleep(ms(300)).await;
             script.fill_log(follower, 1).await;
             let before = script.status(leader).await.last_log_index;
             let slow = script.slow_down(&[follower, other], ms(800));
