@@ -98,7 +98,7 @@ groups:
 
       # A single pause leaves the window of the rate before the alert fires.
       - alert: FencepostShortOfCpu
-        expr: rate(fencepost_late_seconds_total[5m]) > 0.5
+        expr: rate(fencepost_late_seconds_total[5m]) > 0.4
         for: 5m
         labels: {severity: warning}
         annotations:
