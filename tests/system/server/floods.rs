@@ -165,7 +165,8 @@ async fn only_the_client_that_overloads_the_leader_is_refused() {
     let mut quiet = nodes.issuer_from(leader, [127, 0, 0, 3]);
     for (n, refusal) in [
         (leader, "the client at 127.0.0.2 has more calls"),
-        (follower, "forwarded this call has more calls"),
+        // The leader refuses them, unless a node is late: the follower then forwards few, and refuses the others itself.
+        (follower, "has more calls in progress"),
     ] {
         let _flood = overload(&nodes.issuer_from(n, [127, 0, 0, 2]), refusal).await;
         for _ in 0..10 {

@@ -167,11 +167,16 @@ mod tests {
     #[tokio::test]
     async fn a_call_without_a_turn_is_refused_with_the_name_of_its_caller() {
         let calls = Capacity::new(16, 2);
-        let call = call("busy", Duration::from_millis(2));
-        let _first = calls.turn(&call, EXECUTE).await.unwrap();
-        let refused = calls.turn(&call, EXECUTE).await.unwrap_err();
-        assert_eq!(refused.reason, Reason::Overloaded);
-        assert!(refused.message.starts_with("`busy` has more"), "{refused}");
+        for (caller, message) in [
+            ("busy", "`busy` has more"),
+            ("", "the node that has forwarded this call has more"),
+        ] {
+            let call = call(caller, Duration::from_millis(2));
+            let _first = calls.turn(&call, EXECUTE).await.unwrap();
+            let refused = calls.turn(&call, EXECUTE).await.unwrap_err();
+            assert_eq!(refused.reason, Reason::Overloaded);
+            assert!(refused.message.starts_with(message), "{refused}");
+        }
     }
 
     #[tokio::test]
