@@ -143,11 +143,10 @@ async fn a_second_cluster_that_formed_while_the_first_was_down_is_reported() {
     }
     wait_for_log(&cluster, 1, "both clusters may grant the same lock").await;
 
+    // Node 3 can cause that message before node 2 listens.
     let metrics = async |node| {
-        pages::get(cluster.layout.http_address(node), "/metrics")
-            .await
-            .unwrap()
-            .1
+        let page = pages::get(cluster.layout.http_address(node), "/metrics").await;
+        page.map(|(_, text)| text).unwrap_or_default()
     };
     eventually("the first cluster notices", 2 * TIMEOUT, async || {
         metrics(2)
