@@ -1,10 +1,12 @@
 //! Nodes that are late, as under a CPU limit, take less work at a time and still complete all of it.
 
+use fencepost_proto::v1::AcquireRequest;
 use futures_util::future::{join, join_all};
 use tokio::time::sleep;
+use tonic::Code;
 
 use super::{check, ms, patient, quiet};
-use crate::{faults::throttle, script::Script};
+use crate::{faults::throttle, scenario::Scenario, script::Script};
 
 /// Runs `work` while each of these nodes runs for 25 ms of every 100.
 async fn while_late<T>(script: &Script, hosts: &[u8], work: impl Future<Output = T>) -> T {
@@ -51,5 +53,34 @@ fn a_follower_forwards_few_calls_at_a_time_to_a_late_leader() {
         assert_eq!(forwarded_at_once().await, 100);
         let count = while_late(&script, &[leader], forwarded_at_once()).await;
         assert!((1..=32).contains(&count), "{count}");
+    });
+}
+
+/// Clients stay at a leader that reports overload.
+#[test]
+fn a_full_leader_that_is_cut_off_reports_no_overload() {
+    let few_proposals = |seed| Scenario {
+        flags: vec![("max-in-flight", "16")],
+        ..quiet(seed)
+    };
+    check(few_proposals, |mut script| async move {
+        let [leader, one, other] = script.start().await;
+        let _isolated = script.isolate(leader, [one, other]);
+        let node = script.node(leader).with_deadline(ms(100));
+        let acquire = async |_| {
+            let request = AcquireRequest {
+                resource: "a".into(),
+                holder: "a".into(),
+                ttl_ms: 1_000,
+                ..AcquireRequest::default()
+            };
+            node.acquire(request).await.unwrap_err().code()
+        };
+        let codes = join_all((0..40).map(&acquire)).await;
+        assert!(codes.contains(&Code::ResourceExhausted), "{codes:?}");
+        sleep(ms(1_000)).await;
+        let codes = join_all((0..40).map(&acquire)).await;
+        assert!(codes.contains(&Code::Unavailable), "{codes:?}");
+        assert!(!codes.contains(&Code::ResourceExhausted), "{codes:?}");
     });
 }

@@ -17,7 +17,7 @@ use tonic::Status;
 use super::error::{CallError, failure_status, node_stopping};
 use crate::{
     clock,
-    raft::{Leadership, RaftNode, ReadError, Role},
+    raft::{ClusterContact, Leadership, RaftNode, ReadError, Role},
     store::SharedStore,
     telemetry::Metrics,
 };
@@ -161,7 +161,17 @@ impl NodeView {
     }
 
     /// Counts a failure and converts it to a status.
-    pub(in crate::api) fn failure_status(&self, failure: Failure) -> Status {
+    pub(in crate::api) fn failure_status(&self, mut failure: Failure) -> Status {
+        // Clients stay at an overloaded leader. One that is cut off fills up too, and they must leave it.
+        if failure.reason == Reason::Overloaded
+            && self.raft.recent_contact(clock::now()) == ClusterContact::NoQuorum
+        {
+            failure.reason = Reason::NoLeader;
+            failure.message = format!(
+                "no majority of the nodes answers this leader, so use another node; {}",
+                failure.message
+            );
+        }
         failure_status(&self.metrics, failure)
     }
 
