@@ -114,7 +114,7 @@ func (h *hold) obtainBy(ctx context.Context, lease *Lease, wait time.Duration, d
 func (c *Client) startRenewals(lease *Lease) {
 	c.renewer.add(lease)
 	if c.memory != nil {
-		c.memory.OnRevocation(lease.resource, lease.token, func() { lease.lose(endReason(&pb.Ended{How: pb.EndedHow_ENDED_HOW_REVOKED})) })
+		c.memory.OnRevocation(lease.resource, lease.token, func() { lease.lose(describeEnd(&pb.Ended{How: pb.EndedHow_ENDED_HOW_REVOKED})) })
 	}
 }
 
@@ -233,5 +233,6 @@ func endedBeforeUse(ended *pb.Ended) error {
 	if ended == nil || ended.GetHow() == pb.EndedHow_ENDED_HOW_EXPIRED {
 		return errStartAgain
 	}
-	return &CallError{method: "Acquire", status: status.New(codes.Aborted, endReason(ended).Error())}
+	_, cause := describeEnd(ended)
+	return &CallError{method: "Acquire", status: status.New(codes.Aborted, cause.Error())}
 }

@@ -100,7 +100,7 @@ func newClient(config Config, env environment) (*Client, error) {
 	c.cluster = &knownCluster{
 		router:     c.router,
 		pinned:     config.ClusterID,
-		onReplaced: func() { c.renewer.loseAll(errors.New("the cluster was replaced by a new one")) },
+		onReplaced: func() { c.renewer.loseAll(LossUnknown, errors.New("the cluster was replaced by a new one")) },
 		verifying:  make(chan struct{}, 1),
 	}
 	c.router.open, c.router.disconnect = context.WithCancel(context.Background())
@@ -127,7 +127,7 @@ func (c *Client) Close() error {
 	c.close()
 	c.mu.Unlock()
 	c.pending.Wait() // They end promptly, and run no code of the application.
-	for _, lease := range c.renewer.loseAll(ErrClosed) {
+	for _, lease := range c.renewer.loseAll(LossClosed, ErrClosed) {
 		lease.release()
 	}
 	c.cleanup.close()

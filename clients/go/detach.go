@@ -46,7 +46,7 @@ func (l *Lease) beginDetach(keep time.Duration) error {
 	case now < l.keepUntil:
 		return invalid("lease", "its minimum hold lasts for another %v, and would not move with a ticket", (l.keepUntil - now).Round(time.Millisecond))
 	}
-	l.ended, l.loseAt, l.keep = errDetached, never, keep
+	l.ended, l.loseAt, l.keep = l.lossError(LossReleased, errDetached), never, keep
 	l.reportEndLocked(EventReleased, nil)
 	return nil
 }
@@ -63,7 +63,7 @@ func (l *Lease) renewForTicket(ctx context.Context, t ticket, keep time.Duration
 	}
 	outcome, err := c.sendTicketRenewal(ctx, t, keep, options)
 	if err == nil && outcome.GetRenewed() == nil {
-		return l.lossError(endReason(outcome.GetEnded()))
+		return l.lossError(describeEnd(outcome.GetEnded()))
 	}
 	return err
 }
@@ -74,7 +74,7 @@ func (l *Lease) forgoRelease() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.cleanup != nil {
-		return errReleased
+		return l.lossError(LossReleased, errReleased)
 	}
 	l.cleanup = &cleanupJob{done: make(chan struct{})}
 	close(l.cleanup.done)

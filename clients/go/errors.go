@@ -13,7 +13,7 @@ import (
 var (
 	// ErrNotAcquired means that another holder had the lock until the end of the wait.
 	ErrNotAcquired = errorf("fencepost: lock not acquired")
-	// ErrLost means that the lease has ended, and another holder may have the lock.
+	// ErrLost means that the lease has ended, and another holder may have the lock. A [LostError] says why.
 	ErrLost = errorf("fencepost: lock lost")
 	// ErrTicketRefused matches each [TicketRefusedError].
 	ErrTicketRefused = errorf("fencepost: ticket refused")
@@ -164,5 +164,5 @@ func holdError(err, loss error) error {
 	if loss == nil || errors.Is(err, loss) {
 		return err
 	}
-	return errorf("%w (%w)", err, loss)
+	return errorf("%[2]w (%[1]w)", loss, err) // With this order, errors.As prefers the loss to that of a nested hold.
 }

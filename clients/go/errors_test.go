@@ -24,7 +24,7 @@ func TestTemporaryErrorsAreFoundThroughWrapping(t *testing.T) {
 			fromNode(codes.Unavailable), fromNode(codes.ResourceExhausted), fromNode(codes.Aborted),
 		},
 		false: {
-			nil, io.EOF, context.Canceled, ErrClosed, new(Lease).lossError(ErrClosed), invalid("ttl", "is bad"), ticketRefusal("r", 0),
+			nil, io.EOF, context.Canceled, ErrClosed, new(Lease).lossError(LossClosed, ErrClosed), invalid("ttl", "is bad"), ticketRefusal("r", 0),
 			fromNode(codes.InvalidArgument), fromNode(codes.PermissionDenied), fromNode(codes.Unauthenticated),
 			fromNode(codes.FailedPrecondition), &CallError{status: statusNoTickets},
 		},

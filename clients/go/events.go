@@ -31,7 +31,7 @@ const (
 	EventRenewed EventKind = "renewed"
 	// EventRenewalFailed has the time left, and the error of one attempt.
 	EventRenewalFailed EventKind = "renewal_failed"
-	// EventLost has the time held, and an error that wraps [ErrLost].
+	// EventLost has the time held, and a [LostError] with the reason.
 	EventLost EventKind = "lost"
 	// EventReleased has the time held. The release itself may still be in progress. [Lease.Detach] reports it too.
 	EventReleased EventKind = "released"

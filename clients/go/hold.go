@@ -176,7 +176,7 @@ func (h *hold) unlock(ctx context.Context) (loss error) {
 	for _, lease := range h.leases {
 		// An expiry came after the check above. A revocation may have come at any time since the last renewal.
 		if job := lease.cleanup; await(waiting, job.done, 0) && loss == nil && isRevocation(job.ended) {
-			loss = lease.lossError(endReason(job.ended))
+			loss = lease.lossError(describeEnd(job.ended))
 		}
 	}
 	return loss

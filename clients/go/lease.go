@@ -3,9 +3,7 @@ package fencepost
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,11 +15,6 @@ import (
 
 // releaseDelay lets work that has reached its maximum react before another holder gets the lock.
 const releaseDelay = 100 * time.Millisecond
-
-var (
-	errReleased = errorf("%w: it was released", ErrLost)
-	errDetached = errorf("%w: Detach has ended the lease", ErrLost)
-)
 
 // A Lease is a held lock. It is safe for concurrent use.
 type Lease struct {
@@ -73,8 +66,8 @@ func (l *Lease) sequencer() guard.Sequencer {
 	return guard.Sequencer{Issuer: l.issuer, Resource: l.resource, Token: l.Token()}
 }
 
-// Check returns an error that wraps [ErrLost] if the lease has ended. It reads the clock and makes
-// no call. The lock can be lost right after Check, so it does not replace a guard.
+// Check returns a [LostError] if the lease has ended. It reads the clock and makes no call.
+// The lock can be lost right after Check, so it does not replace a guard.
 func (l *Lease) Check() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,7 +111,7 @@ func timeAfter(start, duration time.Duration) time.Duration {
 func (l *Lease) checkLocked(now time.Duration) error {
 	if now >= l.loseAt {
 		l.loseAt = never
-		l.loseLocked(errors.New("the hold has reached its maximum time"))
+		l.loseLocked(LossMaximumHold, errors.New("the hold has reached its maximum time"))
 		time.AfterFunc(releaseDelay, func() { l.release() })
 	}
 	if l.ended == nil && now >= l.deadline {
@@ -126,7 +119,7 @@ func (l *Lease) checkLocked(now time.Duration) error {
 		if l.renewalFailure != nil {
 			reason += ": " + status.Convert(l.renewalFailure).Message()
 		}
-		l.loseLocked(errors.New(reason))
+		l.loseLocked(LossNotRenewed, errors.New(reason))
 	}
 	return l.ended
 }
@@ -165,9 +158,11 @@ func (l *Lease) confirm(sent time.Duration, leaseMs uint64) {
 func (l *Lease) applyRenewal(sent time.Duration, outcome *pb.RenewOutcome) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if renewed := outcome.GetRenewed(); renewed == nil {
-		l.loseLocked(endReason(outcome.GetEnded()))
-	} else if now := l.client.now(); l.checkLocked(now) == nil {
+	switch now, renewed := l.client.now(), outcome.GetRenewed(); {
+	case l.checkLocked(now) != nil: // The timer may not have noticed the deadline yet.
+	case renewed == nil:
+		l.loseLocked(describeEnd(outcome.GetEnded()))
+	default:
 		l.reportLocked(EventRenewed, l.deadline-now, nil)
 		l.confirm(sent, renewed.LeaseMs)
 	}
@@ -183,22 +178,18 @@ func (l *Lease) recordFailure(err error) {
 	}
 }
 
-func (l *Lease) lose(reason error) {
+func (l *Lease) lose(reason LossReason, cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.loseLocked(reason)
+	l.loseLocked(reason, cause)
 }
 
-func (l *Lease) loseLocked(reason error) {
+func (l *Lease) loseLocked(reason LossReason, cause error) {
 	if l.ended == nil {
-		l.ended = l.lossError(reason)
+		l.ended = l.lossError(reason, cause)
 		l.notify(l.ended)
 		l.reportEndLocked(EventLost, l.ended)
 	}
-}
-
-func (l *Lease) lossError(reason error) error {
-	return errorf("%w: %v: %w", ErrLost, l, reason)
 }
 
 // finish marks the lease as ended. It returns the loss, if there was one.
@@ -207,8 +198,8 @@ func (l *Lease) finish() error {
 	defer l.mu.Unlock()
 	loss := l.checkLocked(l.client.now())
 	l.loseAt = never
-	if loss == nil || loss == errReleased || loss == errDetached {
-		l.ended = errReleased
+	if loss == nil || errors.Is(loss, errReleased) || errors.Is(loss, errDetached) {
+		l.ended = l.lossError(LossReleased, errReleased)
 		l.reportEndLocked(EventReleased, nil)
 		return nil
 	}
@@ -237,10 +228,3 @@ func (l *Lease) release() *cleanupJob {
 }
 
 func isRevocation(ended *pb.Ended) bool { return ended.GetHow() == pb.EndedHow_ENDED_HOW_REVOKED }
-
-func endReason(ended *pb.Ended) error {
-	if ended == nil {
-		return errors.New("the cluster does not know the grant")
-	}
-	return fmt.Errorf("the grant has ended (%s)", strings.ToLower(strings.TrimPrefix(ended.How.String(), "ENDED_HOW_")))
-}

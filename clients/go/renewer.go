@@ -59,11 +59,11 @@ func (r *renewer) holdOf(resource string) *hold {
 	return nil
 }
 
-func (r *renewer) loseAll(reason error) []*Lease {
+func (r *renewer) loseAll(reason LossReason, cause error) []*Lease {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for lease := range r.leases {
-		lease.lose(reason)
+		lease.lose(reason, cause)
 	}
 	return slices.Collect(maps.Keys(r.leases))
 }
