@@ -1,7 +1,14 @@
 import pytest
 from fake_cluster import PATIENCE, TOKEN, fail, granted, granted_from_queue, hang
 
-from fencepost import CallFailedError, Client, Inspection, NotAcquiredError, _connection
+from fencepost import (
+    CallFailedError,
+    Client,
+    Inspection,
+    LeaseLostError,
+    NotAcquiredError,
+    _connection,
+)
 from fencepost._call_limit import Budget
 from fencepost.v1 import issuer_pb2 as pb
 
@@ -48,6 +55,15 @@ def test_retries_change_only_the_attempt(cluster, client):
     assert [request.attempt for request in requests] == [1, 2, 3]
     requests[2].attempt = 1
     assert requests[2] == requests[0]
+
+
+def test_claimed_lease_counts_from_the_sending_of_the_claim(cluster, client, clock):
+    cluster.script("Acquire", granted_from_queue())
+    cluster.script("Renew", lambda _: clock.advance(5), hang)
+    lease = client.hold("r", ttl=30, wait=60).acquire()
+    clock.advance(25)
+    with pytest.raises(LeaseLostError):
+        lease.check()
 
 
 @pytest.mark.parametrize("why", ["after_wait", "replayed", "slow"])

@@ -16,6 +16,7 @@ from fencepost import (
     LeaseLostError,
     NotAcquiredError,
     _cleanup,
+    _loss,
     _operation,
 )
 
@@ -145,7 +146,7 @@ def test_minimum_hold_is_never_released(cluster, client, clock, end):
         clock.advance(100)
         if end == "error":
             raise KeyError
-        client.close() if end == "close" else lease._grant.end("lost")
+        client.close() if end == "close" else lease._grant.end(_loss.REVOKED)
     assert cluster.requests("Acquire")[0].ttl_ms == 600_000
     assert [(r.items[0].token, r.items[0].ttl_ms) for r in cluster.requests("Renew")] == [
         (TOKEN, 500_000)

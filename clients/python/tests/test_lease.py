@@ -10,7 +10,6 @@ from fake_cluster import PATIENCE, eventually, fail, hang
 from fencepost import LeaseLostError, _clock
 from fencepost._lease import Grant
 from fencepost.guard import Fence
-from fencepost.v1 import issuer_pb2 as pb
 
 
 def losses_of(lease):
@@ -48,7 +47,7 @@ def test_suspend_is_noticed_while_a_renewal_hangs(cluster, client, clock):
     clock.advance(1000)
     cluster.await_calls("Renew")
     clock.advance(2000)
-    assert "in time" in losses.get(timeout=PATIENCE).reason
+    assert losses.get(timeout=PATIENCE).reason == "not_renewed"
 
 
 def test_late_renewal_does_not_revive_a_lease(clock):
@@ -115,15 +114,6 @@ def test_client_does_not_use_the_loop_of_the_application_policy(client, monkeypa
     monkeypatch.setattr(asyncio.get_event_loop_policy(), "new_event_loop", lambda: None)
     with client.hold("r") as lease:
         lease.check()
-
-
-def test_release_reports_a_revocation_but_no_later_expiry(cluster, client):
-    ends = [pb.ENDED_HOW_EXPIRED, pb.ENDED_HOW_REVOKED]
-    cluster.script("Release", *({"ended": {"how": how}} for how in ends))
-    with client.hold("r"):
-        pass
-    with pytest.raises(LeaseLostError, match="revoked"), client.hold("r"):
-        pass
 
 
 def test_signal_handler_can_close_the_client_during_a_check(client, monkeypatch):

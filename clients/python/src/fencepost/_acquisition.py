@@ -7,7 +7,7 @@ from . import _clock
 from ._call import ATTEMPT_SECONDS, longest_wait, out_of_time
 from ._call_limit import Budget
 from ._cleanup import CleanupJob
-from ._errors import CallFailedError, LeaseLostError, NotAcquiredError, temporary_failure
+from ._errors import CallFailedError, NotAcquiredError, temporary_failure
 from ._lease import Grant
 from ._limits import Limits
 from ._node import Code
@@ -72,7 +72,7 @@ class Acquisition:
             attempt_timeout=min(ATTEMPT_SECONDS, self._ttl / 6),
         )
         if not response.outcomes[0].HasField("renewed"):
-            raise LeaseLostError(self.resource, end_reason(response.outcomes[0].ended))
+            raise end_reason(response.outcomes[0].ended).error(self.resource)
         return Ticket(self.resource, self._holder, self._token, self._grant.fence.issuer or "")
 
     def clean_up(self) -> CleanupJob | None:
@@ -175,4 +175,5 @@ class Acquisition:
 
     def _raise_unless_expired(self, ended: pb.Ended) -> None:
         if ended.how != pb.ENDED_HOW_EXPIRED:
-            raise temporary_failure(f"the grant of {self.resource} has ended: {end_reason(ended)}")
+            cause = end_reason(ended).message
+            raise temporary_failure(f"the grant of {self.resource} has ended: {cause}")

@@ -16,8 +16,10 @@ from ._call import ATTEMPT_SECONDS, Calls
 from ._call_limit import CALLS_MAX, Budget
 from ._errors import CallFailedError
 from ._limits import Limits
+from ._loss import REVOKED, SUPERSEDED, Loss
 from ._node import AttemptError, Code
 from ._promise import Promise
+from ._renewer import end_reason
 from ._threads import warn
 from .v1 import issuer_pb2 as pb
 
@@ -42,7 +44,8 @@ class CleanupJob:
     expires: float = math.inf
     failure: str = "no response"
     was_reported: bool = False
-    was_revoked: bool = False
+    # Set if the grant was taken from its holder. An expiry may have come after the work.
+    eviction: Loss | None = None
     was_given_up: bool = False
     done: Promise[None] = field(default_factory=Promise)
 
@@ -69,7 +72,8 @@ class CleanupJob:
             self.token = response.granted.token.value
             return not self.token
         outcome = response.outcomes[0] if isinstance(response, pb.RenewResponse) else response
-        self.was_revoked = outcome.ended.how == pb.ENDED_HOW_REVOKED
+        if (loss := end_reason(outcome.ended)) in (REVOKED, SUPERSEDED):
+            self.eviction = loss
         return True
 
 

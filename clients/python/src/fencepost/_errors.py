@@ -1,11 +1,24 @@
 """The errors of the client. Pickle and Celery make each one again from its `args`."""
 
 import copy
+from typing import Literal, get_args
 
 CLOSED = "the client is closed"
 # CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, ABORTED, INTERNAL and UNAVAILABLE.
 # The guards use this module, and do not import gRPC.
 _TEMPORARY_CODES = (1, 2, 4, 8, 10, 13, 14)
+
+LossReason = Literal[
+    "not_renewed",
+    "expired",
+    "revoked",
+    "superseded",
+    "unknown",
+    "released",
+    "maximum_hold",
+    "closed",
+    "failed",
+]
 
 
 class FencepostError(Exception):
@@ -73,16 +86,29 @@ class TicketRefusedError(FencepostError):
 
 
 class LeaseLostError(FencepostError):
-    """The lease has ended, and another holder may have the resource."""
+    """The lease has ended, and another holder may have the resource.
 
-    def __init__(self, resource: str, reason: str) -> None:
-        super().__init__(resource, reason)
+    `reason` is one of these values, to which later versions may add:
+
+    - "not_renewed": No renewal was acknowledged before the deadline.
+    - "expired", "revoked", "superseded" or "unknown": The cluster has said so.
+    - "released": This process has released or detached the lease, or another has released it.
+    - "maximum_hold": The hold has reached `at_most`.
+    - "closed": The client was closed.
+    - "failed": This process cannot renew the lease, for example because it is a forked child.
+
+    The constructor takes any other text as the message, with the reason "unknown".
+    """
+
+    def __init__(self, resource: str, reason: str, message: str = "") -> None:
+        super().__init__(resource, reason, *filter(None, [message]))
         self.resource = resource
-        self.reason = reason
-        self.is_temporary = reason != CLOSED
+        self.reason = reason if reason in get_args(LossReason) else "unknown"
+        self.is_temporary = reason not in ("closed", CLOSED)
+        self._message = message or reason
 
     def __str__(self) -> str:
-        return f"the lease of {self.resource} is lost: {self.reason}"
+        return f"the lease of {self.resource} is lost: {self._message}"
 
 
 class CallFailedError(FencepostError):

@@ -171,7 +171,7 @@ class BaseHold(ABC, Generic[T]):
         return self._timeout
 
     def _raise_loss(self, loss: LeaseLostError | None) -> None:
-        if loss := loss or (self._acquisition.revocation() if self._acquisition else None):
+        if loss := loss or (self._acquisition.eviction() if self._acquisition else None):
             raise loss
 
     def _prepare(self) -> Holding:

@@ -18,13 +18,13 @@ from ._errors import (
     with_effect,
 )
 from ._events import Event, EventQueue
-from ._lease import DETACHED, NOT_RENEWED, Grant
+from ._lease import Grant
 from ._limits import Limits
+from ._loss import DETACHED
 from ._node import Code
 from ._operation import Operation, Services
 from ._outage import OutageWatch
 from ._promise import Promise
-from ._renewer import REVOKED
 from ._threads import warn
 from .guard._locked_marks import has_locked
 
@@ -92,7 +92,7 @@ class Holding(Operation[list[Grant]]):
             reason = f"it cannot be detached within its minimum hold, which ends in {rest:.1f} s"
             raise InvalidArgumentError("lease", reason)
         if self._detachments.setdefault(None, detachment) is not detachment:
-            raise LeaseLostError(grant.fence.resource, DETACHED)
+            raise DETACHED.error(grant.fence.resource)
         grant.end(DETACHED)
         # Otherwise, the cleanup has not begun, and will see the detachment.
         if not grant.is_detached() and (loss := grant.loss()):
@@ -100,11 +100,13 @@ class Holding(Operation[list[Grant]]):
         limits.wake_hold()
         return detachment
 
-    def revocation(self) -> LeaseLostError | None:
-        """Returns an error if a release has found that an operator had revoked the grant."""
+    def eviction(self) -> LeaseLostError | None:
+        """Returns an error if a release has found that a grant was revoked or superseded."""
+        if self._grants[0].is_detached():  # The work had stopped, and its ticket may be in use.
+            return None
         for part in self._parts:
-            if part.job and part.job.was_revoked:
-                return LeaseLostError(part.resource, REVOKED)
+            if part.job and part.job.eviction:
+                return part.job.eviction.error(part.resource)
         return None
 
     def can_have_had_effect(self) -> bool:
@@ -226,7 +228,7 @@ class Holding(Operation[list[Grant]]):
         self.result.set(self._grants)
         await self._await_maximum_or_detach()
         for grant in self._grants:
-            grant.end(limits.maximum_reason())
+            grant.end(limits.maximum_loss())
         if not self._grants[0].is_detached():
             await _clock.sleep(_NOTICE_SECONDS)
             return
@@ -266,7 +268,7 @@ def incomplete(name: str, loss: LeaseLostError) -> NotAcquiredError:
 
 def _reason(error: Exception) -> str:
     if isinstance(loss := error.__cause__, LeaseLostError):
-        return "unavailable" if loss.reason.startswith(NOT_RENEWED) else "other"
+        return "unavailable" if loss.reason == "not_renewed" else "other"
     if isinstance(error, NotAcquiredError):
         return "busy"
     return "unavailable" if isinstance(error, CallFailedError) and error._is_outage else "other"

@@ -12,15 +12,10 @@ from . import _clock, _validate
 from ._errors import CallFailedError, FencepostError, LeaseLostError
 from ._events import EventQueue, LeaseEvents
 from ._limits import Duration, Limits
+from ._loss import DETACHED, FORKED, RELEASED, UNPICKLED, Loss, not_renewed
 from ._promise import Promise
 from ._threads import defer, require_real_threads, require_waiting
 from .guard._fence import Fence
-
-_RELEASED = "it was released"
-DETACHED = "it was detached"
-# The holder has ended the lease itself.
-_NO_LOSS = (_RELEASED, DETACHED)
-NOT_RENEWED = "no renewal was acknowledged in time"
 
 
 class Grant:
@@ -36,7 +31,7 @@ class Grant:
         self.failure = ""  # of the last attempt to renew
         self._events: LeaseEvents | None = None
         self._pid = os.getpid()
-        self._end_reason: Promise[str] = Promise()
+        self._end_reason: Promise[Loss] = Promise()
 
     def remaining(self, now: _clock.Instant) -> float:
         """Returns the seconds until the deadline: shortly before the expiry, or the maximum."""
@@ -48,24 +43,26 @@ class Grant:
     def loss(self) -> LeaseLostError | None:
         """Reads the clock, and returns an error if the lease has ended."""
         if os.getpid() != self._pid:
-            return LeaseLostError(self.fence.resource, "it belongs to the parent process")
+            return FORKED.error(self.fence.resource)
         if not self._end_reason.is_done() and self.remaining(now := _clock.now()) <= 0:
             if self.limits.until_maximum(now) <= 0:
-                self.end(self.limits.maximum_reason())
+                self.end(self.limits.maximum_loss())
             elif self._until_expiry(now) <= 0:  # Another thread may have moved the maximum.
-                cause = self.failure and f": {self.failure}"
-                self.end(f"{NOT_RENEWED}{cause}")
+                self.end(not_renewed(self.failure))
         if self._end_reason.is_done():
-            return LeaseLostError(self.fence.resource, self._end_reason.get())
+            return self._end_reason.get().error(self.fence.resource)
         return None
 
     def unwanted_loss(self) -> LeaseLostError | None:
         """Like `loss`, but a lease that its holder has ended is not lost."""
         loss = self.loss()
-        return loss if loss and loss.reason not in _NO_LOSS else None
+        return None if self._has_ended_as(RELEASED, DETACHED) else loss
 
     def is_detached(self) -> bool:
-        return self._end_reason.is_done() and self._end_reason.get() == DETACHED
+        return self._has_ended_as(DETACHED)
+
+    def _has_ended_as(self, *reasons: Loss) -> bool:
+        return self._end_reason.is_done() and self._end_reason.get() in reasons
 
     def extend(self, sent: _clock.Instant, lease_ms: int) -> None:
         if not self.loss():
@@ -90,7 +87,7 @@ class Grant:
         if self._events and self.loss():
             self._events.end(self.unwanted_loss())
 
-    def end(self, reason: str = _RELEASED) -> None:
+    def end(self, reason: Loss = RELEASED) -> None:
         """Ends the lease. The first reason is final."""
         self._end_reason.set(reason)
 
@@ -236,5 +233,5 @@ class Lease:
 
 def _unpickle(fence: Fence, holder: str) -> Lease:
     grant = Grant(fence, holder, _clock.now(), 0)
-    grant.end("this is an unpickled copy, which is not renewed")
+    grant.end(UNPICKLED)
     return Lease(grant, None)

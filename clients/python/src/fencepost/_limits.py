@@ -6,6 +6,7 @@ from datetime import timedelta
 
 from . import _clock, _validate
 from ._errors import InvalidArgumentError
+from ._loss import Loss
 from ._promise import Promise
 
 Duration = float | timedelta
@@ -68,7 +69,7 @@ class Limits:
         start, at_most = self.moved or (self.started, self.at_most)
         return at_most - now.since(start) if start else math.inf
 
-    def maximum_reason(self) -> str:
-        if moved := self.moved:
-            return f"the hold has reached its maximum, {moved[1]:g} s after it was last moved"
-        return f"the hold has reached its maximum of {self.at_most:g} s"
+    def maximum_loss(self) -> Loss:
+        moved = self.moved
+        limit = f", {moved[1]:g} s after it was last moved" if moved else f" of {self.at_most:g} s"
+        return Loss("maximum_hold", f"the hold has reached its maximum{limit}")

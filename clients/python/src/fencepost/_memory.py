@@ -16,9 +16,10 @@ from google.protobuf.message import Message
 
 from . import _clock
 from ._lease import Grant
+from ._loss import REVOKED
 from ._node import AttemptError, Connection, Node
 from ._promise import Promise
-from ._renewer import REVOKED
+from ._renewer import end_reason
 from ._runtime import Transport
 from ._threads import essential
 from .v1 import guard_pb2
@@ -110,7 +111,8 @@ class MemoryTransport(Transport):
             if resource.owner and resource.owner.token == grant.fence.token:
                 resource.owner.lease = grant
             else:
-                grant.end(REVOKED)
+                how = resource.ended.get((grant.holder, grant.fence.token))
+                grant.end(end_reason(pb.Ended(how=how)))
 
     def occupy(self, name: str, holder: str) -> int:
         with self.resource(name) as resource:

@@ -9,6 +9,7 @@ from ._call import ATTEMPT_SECONDS, Calls
 from ._call_limit import Budget
 from ._errors import CallFailedError
 from ._lease import Grant
+from ._loss import REVOKED, SUPERSEDED, Loss
 from ._node import AttemptError, Code
 from ._threads import log_error, warn
 from .v1 import issuer_pb2 as pb
@@ -18,17 +19,16 @@ _BATCH_MAX = 400
 # Timers stand still during a suspend, so they must read the clock this often.
 _TICK_MAX = 0.1
 
-REVOKED = "an operator revoked it"
 _END_REASONS = {
-    pb.ENDED_HOW_RELEASED: "another program released it",
-    pb.ENDED_HOW_EXPIRED: "it expired",
+    pb.ENDED_HOW_RELEASED: Loss("released", "another program released it"),
+    pb.ENDED_HOW_EXPIRED: Loss("expired", "it expired"),
     pb.ENDED_HOW_REVOKED: REVOKED,
-    pb.ENDED_HOW_SUPERSEDED: "the same holder acquired the resource again",
+    pb.ENDED_HOW_SUPERSEDED: SUPERSEDED,
 }
 
 
-def end_reason(ended: pb.Ended) -> str:
-    return _END_REASONS.get(ended.how, "the cluster does not know it")
+def end_reason(ended: pb.Ended) -> Loss:
+    return _END_REASONS.get(ended.how, Loss("unknown", "the cluster does not know it"))
 
 
 def renew_request(grants: list[Grant]) -> pb.RenewRequest:
@@ -70,7 +70,7 @@ class Renewer:
         """Restarts the timer, in case an error has stopped it."""
         self._tick_within(_TICK_MAX)
 
-    def lose_all(self, reason: str) -> None:
+    def lose_all(self, reason: Loss) -> None:
         while self._grants:
             grant, _ = self._grants.popitem()
             grant.end(reason)

@@ -33,6 +33,7 @@ from ._events import EventQueue, Listener
 from ._fork import never_finalized
 from ._lease import Grant
 from ._loop import Loop
+from ._loss import REPLACED, Loss
 from ._node import Connection, Node
 from ._operation import Operation, Services
 from ._promise import Promise
@@ -46,6 +47,9 @@ _DONE.set(None)
 # The thread gives up if its loop fails so often, without a second of success in between.
 _FAILURES_MAX = 100
 _FAILURE_PAUSE = 0.02
+
+_CLOSED = Loss("closed", CLOSED)
+_FAILED = Loss("failed", "the client's thread has failed")
 
 
 class Transport:
@@ -186,7 +190,7 @@ class _Worker:
         return bool(self.operations)
 
     def _on_replaced(self) -> None:
-        self.services.renewer.lose_all("the cluster was replaced by a new one")
+        self.services.renewer.lose_all(REPLACED)
 
     def _on_error(self, _: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Restarts the timers after a callback has failed, as any can without memory."""
@@ -197,16 +201,16 @@ class _Worker:
         self.call(self.services.cleanup.resume)
 
     def _run(self) -> None:
-        reason = "the client's thread has failed"
+        loss = _FAILED
         try:
             self._notifier.serve_this_thread()
             self._run_loop()
-            reason = CLOSED
+            loss = _CLOSED
         except BaseException as error:
-            _threads.log_error(reason, error=error)
+            _threads.log_error(loss.message, error=error)
         finally:
             try:
-                self._abort(reason)
+                self._abort(loss)
                 self._close_notifiers()
             finally:
                 self.finished.set(None)
@@ -234,7 +238,7 @@ class _Worker:
 
     async def _serve(self) -> None:
         await self.closing.await_done()
-        self.services.renewer.lose_all(CLOSED)
+        self.services.renewer.lose_all(_CLOSED)
         started = {operation: task for operation, task in self.operations.copy().items() if task}
         for operation in started:
             operation.stop(ClientClosedError(CLOSED))
@@ -247,11 +251,11 @@ class _Worker:
         await asyncio.gather(*others, return_exceptions=True)
         await self.services.calls.close()
 
-    def _abort(self, reason: str) -> None:
+    def _abort(self, loss: Loss) -> None:
         """Ends all leases and operations that are left. It does not need the loop."""
-        self.end = ClientClosedError(reason) if reason == CLOSED else CallFailedError(reason)
-        self.services.renewer.lose_all(reason)
-        self.services.cleanup.give_up_all(reason)
+        self.end = ClientClosedError(CLOSED) if loss is _CLOSED else CallFailedError(loss.message)
+        self.services.renewer.lose_all(loss)
+        self.services.cleanup.give_up_all(loss.message)
         for operation in self.operations.copy():
             operation.finish(self.end)
 
