@@ -95,7 +95,7 @@ func newClient(config Config, env environment) (*Client, error) {
 		c.router.connect = func(string, string, func()) (transport, error) { return memoryTransport{env.memory}, nil }
 	}
 	c.open, c.close = context.WithCancel(context.Background())
-	c.renewer = &renewer{client: c, leases: map[*Lease]bool{}, newest: map[string]*Lease{}, wakeAt: never}
+	c.renewer = &renewer{client: c, stalls: stallMeter{dueAt: never}, leases: map[*Lease]bool{}, newest: map[string]*Lease{}, wakeAt: never}
 	c.cleanup = &cleanup{client: c, callLimit: newCallLimit(), unfinished: map[*cleanupJob]struct{}{}}
 	c.cluster = &knownCluster{
 		router:     c.router,

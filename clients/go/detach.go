@@ -47,7 +47,7 @@ func (l *Lease) beginDetach(keep time.Duration) error {
 		return invalid("lease", "its minimum hold lasts for another %v, and would not move with a ticket", (l.keepUntil - now).Round(time.Millisecond))
 	}
 	l.ended, l.loseAt, l.keep = l.lossError(LossReleased, errDetached), never, keep
-	l.reportEndLocked(EventReleased, nil)
+	l.announceEndLocked(EventReleased, nil)
 	return nil
 }
 

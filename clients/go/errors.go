@@ -7,6 +7,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"fencepost.invalid/fencepost/guard"
 )
 
 // Test for these errors with [errors.Is].
@@ -25,15 +27,16 @@ var (
 // wrapped errors, and into a [NestedError].
 //
 // It is true for an outage, a timeout (also [context.DeadlineExceeded]), an overload, a quota,
-// [ErrNotAcquired] and [ErrLost]. It is false for an invalid argument, a denied call, a closed client,
-// a refused ticket, conflicting clusters, nodes that are too old, a cancellation, and all other errors.
+// [ErrNotAcquired], [ErrLost] and [guard.ErrOldSnapshot]. It is false for an invalid argument, a denied call,
+// a closed client, a refused ticket or token, conflicting clusters, nodes that are too old, a cancellation,
+// and all other errors.
 func IsTemporary(err error) bool {
 	var nested *NestedError
 	var failure *CallError
 	switch {
 	case errors.Is(err, ErrClosed): // Close also causes a loss.
 		return false
-	case errors.Is(err, ErrNotAcquired), errors.Is(err, ErrLost), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, ErrNotAcquired), errors.Is(err, ErrLost), errors.Is(err, context.DeadlineExceeded), errors.Is(err, guard.ErrOldSnapshot):
 		return true
 	case errors.As(err, &nested):
 		return IsTemporary(nested.Err)
@@ -65,8 +68,8 @@ func (e *textError) Unwrap() error {
 // InvalidError reports a bad argument or setting. Nothing was sent.
 type InvalidError struct {
 	// Field is "resource", "resources", "slots", "work", "options", "ttl", "wait", "atLeast", "atMost",
-	// "timeout", "owner", "keep", "lease", "ticket", "clock", "fence", "token", "issuer", a field of [Config],
-	// or an environment variable.
+	// "timeout", "owner", "keep", "notice", "lease", "ticket", "clock", "fence", "token", "issuer", a field of
+	// [Config], or an environment variable.
 	Field  string
 	Reason string
 }

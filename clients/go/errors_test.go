@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"fencepost.invalid/fencepost/guard"
 )
 
 func TestTemporaryErrorsAreFoundThroughWrapping(t *testing.T) {
@@ -20,13 +22,14 @@ func TestTemporaryErrorsAreFoundThroughWrapping(t *testing.T) {
 	}
 	for want, errs := range map[bool][]error{
 		true: {
-			ErrNotAcquired, holdError(context.Canceled, ErrLost), context.DeadlineExceeded, errStartAgain,
+			ErrNotAcquired, holdError(context.Canceled, ErrLost), context.DeadlineExceeded, errStartAgain, guard.ErrOldSnapshot,
 			fromNode(codes.Unavailable), fromNode(codes.ResourceExhausted), fromNode(codes.Aborted),
 		},
 		false: {
 			nil, io.EOF, context.Canceled, ErrClosed, new(Lease).lossError(LossClosed, ErrClosed), invalid("ttl", "is bad"), ticketRefusal("r", 0),
 			fromNode(codes.InvalidArgument), fromNode(codes.PermissionDenied), fromNode(codes.Unauthenticated),
 			fromNode(codes.FailedPrecondition), &CallError{status: statusNoTickets},
+			&guard.StaleError{}, &guard.ForeignTokenError{}, guard.ErrMissingTable, guard.ErrTransaction, guard.ErrNotFound,
 		},
 	} {
 		for _, err := range errs {

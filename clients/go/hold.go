@@ -14,6 +14,9 @@ import (
 // both ErrLost and the error of work. Otherwise it returns the error of work unchanged, or in a
 // [NestedError] if it is the ErrNotAcquired of another hold.
 //
+// Hold also returns ErrLost if the release shows that the lock was revoked or taken over. A [LostError]
+// has the reason of each loss.
+//
 // After a successful [Lease.Detach], the context of work stays valid without the lock, so that work can
 // send the ticket. Hold then releases nothing.
 //
@@ -59,6 +62,7 @@ type hold struct {
 	notify  context.CancelCauseFunc
 	leases  []*Lease
 	isGroup bool
+	notices notices
 	outage  *outageReporter // nil unless the hold is a candidate for leader
 	// abandoned is the cleanup that the hold waits for if it fails, and grace is how long.
 	abandoned []*cleanupJob
@@ -174,9 +178,8 @@ func (h *hold) unlock(ctx context.Context) (loss error) {
 		c.cleanup.wait(waiting, h.queueCleanup, queueEnd)
 	}
 	for _, lease := range h.leases {
-		// An expiry came after the check above. A revocation may have come at any time since the last renewal.
-		if job := lease.cleanup; await(waiting, job.done, 0) && loss == nil && isRevocation(job.ended) {
-			loss = lease.lossError(describeEnd(job.ended))
+		if job := lease.cleanup; await(waiting, job.done, 0) && loss == nil {
+			loss = lease.lossAtRelease(job.ended)
 		}
 	}
 	return loss

@@ -137,6 +137,16 @@ func TestBadLimitsNameTheirField(t *testing.T) {
 	})
 }
 
+func TestLongestTimeoutStillOutlastsAnOutage(t *testing.T) {
+	inMemory(t, func(m memory) {
+		client, _ := m.cluster.NewClient(fencepost.Config{Timeout: math.MaxInt64})
+		m.cluster.SetAvailable(false)
+		time.AfterFunc(time.Minute, func() { m.cluster.SetAvailable(true) })
+		err := client.Hold(m.Context(), "r", idle, fencepost.WithWait(time.Second))
+		m.want(err == nil, err)
+	})
+}
+
 func TestNestedRefusalDoesNotClaimThatTheWorkDidNotRun(t *testing.T) {
 	eachKind(t, func(m memory, _ string, hold func(func(context.Context) error, ...fencepost.Option) error) {
 		m.cluster.Occupy("inner")
@@ -200,6 +210,23 @@ func TestHandleReportsALoss(t *testing.T) {
 			m.want(errors.Is(handle.Unlock(m.Context()), fencepost.ErrLost))
 		}
 	})
+}
+
+func TestEvictedWorkDoesNotReportSuccess(t *testing.T) {
+	for _, rest := range []time.Duration{0, time.Minute} { // The release notices it, or a renewal.
+		eachKind(t, func(m memory, resource string, hold func(func(context.Context) error, ...fencepost.Option) error) {
+			err := hold(func(ctx context.Context) error {
+				other := m.cluster.Client()
+				ticket, _ := other.TicketOf(ctx, resource, "job")
+				_, err := other.ResumeLock(ctx, ticket)
+				time.Sleep(rest)
+				return err
+			}, fencepost.WithOwner("job"))
+			loss, ok := errors.AsType[*fencepost.LostError](err)
+			m.want(ok && loss.Reason == fencepost.LossSuperseded && loss.Resource == resource, err)
+			m.wantHeld(resource, true)
+		})
+	}
 }
 
 func TestSlowLoopSeesTheLatestHolderAndMayClose(t *testing.T) {

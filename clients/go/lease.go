@@ -30,6 +30,7 @@ type Lease struct {
 	keepUntil, loseAt time.Duration // the ends of the minimum and the maximum hold
 	keep              time.Duration // the TTL that Detach may have set
 	renewalFailure    error         // since the last acknowledged renewal
+	stalledBefore     time.Duration // the total of the stall meter at that renewal
 	ended             error         // final
 	cleanup           *cleanupJob   // final
 	reporting         bool          // from the event "acquired" until the last one
@@ -90,7 +91,7 @@ func (l *Lease) MoveAtMost(atMost time.Duration) error {
 			err = lease.moveMaximum(loseAt)
 		}
 	}
-	l.client.renewer.wake(loseAt)
+	l.owner.reschedule()
 	return err
 }
 
@@ -115,23 +116,20 @@ func (l *Lease) checkLocked(now time.Duration) error {
 		time.AfterFunc(releaseDelay, func() { l.release() })
 	}
 	if l.ended == nil && now >= l.deadline {
-		reason := "the lease was not renewed in time"
-		if l.renewalFailure != nil {
-			reason += ": " + status.Convert(l.renewalFailure).Message()
-		}
-		l.loseLocked(LossNotRenewed, errors.New(reason))
+		l.loseLocked(LossNotRenewed, describeLateRenewal(l.ttl, l.client.renewer.stalls.total(now)-l.stalledBefore, l.renewalFailure))
 	}
 	return l.ended
 }
 
-// schedule returns when the lease needs a renewal, and when it needs a check.
+// schedule gives the notices that are due. It returns when the lease needs a renewal, and when it needs a check.
 func (l *Lease) schedule(now time.Duration) (renewAt, checkAt time.Duration, live bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.checkLocked(now) != nil {
 		return never, l.loseAt, false
 	}
-	return l.renewAt, min(l.deadline, l.loseAt), true
+	end := min(l.deadline, l.loseAt)
+	return l.renewAt, end - l.owner.notices.give(end-now), true
 }
 
 // limit counts the minimum and the maximum hold from the start of the work.
@@ -152,7 +150,7 @@ func (l *Lease) confirm(sent time.Duration, leaseMs uint64) {
 	length := fromMillis(leaseMs)
 	l.renewAt = sent + length/3
 	l.deadline = sent + length - min(l.ttl/20, 100*time.Millisecond)
-	l.renewalFailure = nil
+	l.renewalFailure, l.stalledBefore = nil, l.client.renewer.stalls.total(l.client.now())
 }
 
 func (l *Lease) applyRenewal(sent time.Duration, outcome *pb.RenewOutcome) {
@@ -188,8 +186,13 @@ func (l *Lease) loseLocked(reason LossReason, cause error) {
 	if l.ended == nil {
 		l.ended = l.lossError(reason, cause)
 		l.notify(l.ended)
-		l.reportEndLocked(EventLost, l.ended)
+		l.announceEndLocked(EventLost, l.ended)
 	}
+}
+
+func (l *Lease) announceEndLocked(kind EventKind, loss error) {
+	l.owner.notices.give(0)
+	l.reportEndLocked(kind, loss)
 }
 
 // finish marks the lease as ended. It returns the loss, if there was one.
@@ -200,7 +203,7 @@ func (l *Lease) finish() error {
 	l.loseAt = never
 	if loss == nil || errors.Is(loss, errReleased) || errors.Is(loss, errDetached) {
 		l.ended = l.lossError(LossReleased, errReleased)
-		l.reportEndLocked(EventReleased, nil)
+		l.announceEndLocked(EventReleased, nil)
 		return nil
 	}
 	return loss
@@ -227,4 +230,15 @@ func (l *Lease) release() *cleanupJob {
 	return job
 }
 
-func isRevocation(ended *pb.Ended) bool { return ended.GetHow() == pb.EndedHow_ENDED_HOW_REVOKED }
+// lossAtRelease returns the loss that the answer to the release shows, or nil. The lock may have been
+// revoked or taken over at any time since the last renewal, but an expiry came after the work.
+func (l *Lease) lossAtRelease(ended *pb.Ended) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// A detach that has failed may still have reached the cluster, and the ticket's owner may resume it.
+	isTakenOver := ended.GetHow() == pb.EndedHow_ENDED_HOW_SUPERSEDED && l.keep == 0
+	if isTakenOver || ended.GetHow() == pb.EndedHow_ENDED_HOW_REVOKED {
+		return l.lossError(describeEnd(ended))
+	}
+	return nil
+}

@@ -39,6 +39,24 @@ func TestLeaseCountsFromTheRequest(t *testing.T) {
 	}
 }
 
+func TestClaimedLeaseCountsFromTheClaim(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.method == "Acquire" {
+			e.grantFromQueue()
+		} else if e.is("Renew", 1) {
+			e.delay(400 * ms)
+		} else if e.method == "Renew" {
+			e.hang()
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(func(ctx context.Context, _ *Lease) error {
+			sleep(ctx, time.Minute)
+			equal(f, f.elapsed(), 2900*ms)
+			return nil
+		}, WithWait(time.Minute)), ErrLost)
+	})
+}
+
 func TestSuspendLosesTheLock(t *testing.T) {
 	simulate(t, nil, func(f *fake) {
 		f.wantError(f.run(func(ctx context.Context, _ *Lease) error {

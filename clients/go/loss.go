@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
+
+	"google.golang.org/grpc/status"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
 )
@@ -74,4 +77,18 @@ func describeEnd(ended *pb.Ended) (LossReason, error) {
 	}
 	how := strings.ToLower(strings.TrimPrefix(ended.How.String(), "ENDED_HOW_"))
 	return cmp.Or(lossReasons[ended.How], LossUnknown), fmt.Errorf("the grant has ended (%s)", how)
+}
+
+// describeLateRenewal explains a missed deadline. After a long stall, the failure of the last attempt would
+// blame the cluster. The failure may be nil.
+func describeLateRenewal(ttl, stalled time.Duration, failure error) error {
+	const summary = "the lease was not renewed in time"
+	switch {
+	case stalled >= ttl/3:
+		return fmt.Errorf("%s: this process was stalled for %.1f s; it was probably paused or suspended, "+
+			"or had no CPU time or too little memory; use a longer TTL than %v", summary, stalled.Seconds(), ttl)
+	case failure != nil:
+		return fmt.Errorf("%s: %s", summary, status.Convert(failure).Message())
+	}
+	return errors.New(summary)
 }

@@ -25,6 +25,7 @@ const (
 // separate goroutines, so that none delays the notice of a loss.
 type renewer struct {
 	client *Client
+	stalls stallMeter
 
 	mu     sync.Mutex
 	leases map[*Lease]bool   // all that are not released; true during a renewal
@@ -81,6 +82,7 @@ func (r *renewer) wakeLocked(at time.Duration) {
 	}
 	now := r.client.now()
 	at = min(at, now+clockInterval)
+	r.stalls.expect(now, at)
 	switch r.wakeAt = at; {
 	case at <= now:
 		go r.scan() // In a bubble of testing/synctest, a timer that is already due can crash the race detector.
@@ -91,7 +93,7 @@ func (r *renewer) wakeLocked(at time.Duration) {
 	}
 }
 
-// scan ends the leases that are past their deadline, and starts the renewals that are due.
+// scan ends the leases that are past their deadline, gives notice of those that run out, and starts the renewals that are due.
 func (r *renewer) scan() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -124,6 +126,8 @@ func (r *renewer) scan() {
 	if r.wakeAt = never; wakeAt != never {
 		r.wakeLocked(wakeAt)
 		r.client.router.members.poll() // With a long TTL, calls are too rare for this.
+	} else {
+		r.stalls.expect(now, never)
 	}
 }
 

@@ -124,7 +124,7 @@ func (c *Config) normalize() (err error) {
 	if c.Timeout < 0 {
 		return invalid("Timeout", "must not be negative")
 	}
-	c.Timeout = cmp.Or(c.Timeout, 10*time.Second)
+	c.Timeout = min(cmp.Or(c.Timeout, 10*time.Second), never/2) // Adding a wait must not overflow.
 
 	c.ClusterID = strings.ToLower(c.ClusterID)
 	if id, err := hex.DecodeString(c.ClusterID); c.ClusterID != "" && (err != nil || len(id) != 16) {

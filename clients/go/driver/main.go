@@ -34,6 +34,7 @@ type command struct {
 	Duration                 millis  `json:"duration_ms"`
 	Keep                     millis  `json:"keep_ms"`
 	Timeout                  millis  `json:"timeout_ms"`
+	Notice                   millis  `json:"notice_ms"`
 }
 
 type millis int64
@@ -100,6 +101,7 @@ type job struct {
 
 	mu     sync.Mutex
 	leases []*fencepost.Lease
+	held   context.Context // that of the work
 }
 
 func newJob(c command) *job {
@@ -131,7 +133,11 @@ func (j *job) run(client *fencepost.Client) {
 	case errors.Is(err, context.Canceled):
 		j.emit("cancelled", fields{})
 	case err == nil || len(j.leases) >= max(j.Count, 1):
-		j.emit("released", fields{"lost": errors.Is(err, fencepost.ErrLost)})
+		f := fields{"lost": false}
+		if loss := lossIn(err); loss != nil {
+			f["lost"], f["reason"] = true, loss.Reason
+		}
+		j.emit("released", f)
 	case errors.Is(err, fencepost.ErrNotAcquired) && j.Op != "hold_many":
 		j.emit("not_acquired", fields{"message": err.Error(), "temporary": fencepost.IsTemporary(err)})
 	default:
@@ -164,13 +170,13 @@ func holderFields(holder string, token int64) fields {
 }
 
 func (j *job) work(ctx context.Context, lease *fencepost.Lease) error {
-	j.announce(lease)
+	j.announce(ctx, lease)
 	return j.keep(ctx)
 }
 
 func (j *job) workWithAll(ctx context.Context, group *fencepost.Group) error {
 	j.mu.Lock()
-	j.leases = group.Leases()
+	j.leases, j.held = group.Leases(), ctx
 	j.mu.Unlock()
 	var leases []fields
 	for _, lease := range group.Leases() {
@@ -186,17 +192,22 @@ func (j *job) keep(ctx context.Context) error {
 	case <-ctx.Done():
 	case <-j.released.Done():
 	}
-	if errors.Is(context.Cause(ctx), fencepost.ErrLost) {
-		j.emit("lost", fields{})
+	if loss := lossIn(context.Cause(ctx)); loss != nil {
+		j.emit("lost", fields{"reason": loss.Reason, "message": loss.Error()})
 	}
 	<-j.released.Done()
 	return j.cancelled.Err()
 }
 
-func (j *job) announce(lease *fencepost.Lease) {
+func lossIn(err error) (loss *fencepost.LostError) {
+	errors.As(err, &loss)
+	return loss
+}
+
+func (j *job) announce(held context.Context, lease *fencepost.Lease) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.leases = append(j.leases, lease)
+	j.leases, j.held = append(j.leases, lease), held
 	if j.Op != "hold_many" {
 		headers := fields{}
 		for name, values := range lease.Header() {
@@ -217,10 +228,33 @@ func (j *job) check() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	ok := len(j.leases) > 0
+	var remaining time.Duration
+	if ok {
+		remaining = j.leases[0].Remaining()
+	}
 	for _, lease := range j.leases {
 		ok = ok && lease.Check() == nil
 	}
-	j.emit("checked", fields{"ok": ok})
+	j.emit("checked", fields{"ok": ok, "remaining_ms": remaining.Milliseconds()})
+}
+
+func (j *job) watchRunningOut(notice millis) {
+	lease := j.firstLease()
+	runningOut, err := lease.RunningOut(notice.duration())
+	if j.reply("watching", fields{}, err); err != nil {
+		return
+	}
+	<-runningOut
+	// The channel is also closed after a release or a detach, where other languages run no callback.
+	if loss := lossIn(lease.Check()); loss == nil || loss.Reason != fencepost.LossReleased || j.isLost() {
+		j.emit("running_out", fields{})
+	}
+}
+
+func (j *job) isLost() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return errors.Is(context.Cause(j.held), fencepost.ErrLost)
 }
 
 func (j *job) firstLease() *fencepost.Lease {
@@ -285,6 +319,24 @@ func (c command) inspect(client *fencepost.Client) {
 	f := holderFields(state.Holder, state.Token)
 	f["waiters"] = state.Waiters
 	c.emit("inspected", f)
+}
+
+// supersede takes a lock over, with a ticket that it builds from the holder's grant.
+func (c command) supersede(client *fencepost.Client) {
+	state, err := client.Inspect(context.Background(), c.Resource)
+	if err != nil {
+		c.fail(err)
+		return
+	}
+	f := holderFields(state.Holder, state.Token)
+	f["resource"], f["issuer"] = c.Resource, "memory"
+	ticket, _ := json.Marshal(f) // Strings can always be encoded.
+	handle, err := client.ResumeLock(context.Background(), string(ticket))
+	if err != nil {
+		c.fail(err)
+		return
+	}
+	c.emit("occupied", fields{"token": strconv.FormatInt(handle.Token(), 10)})
 }
 
 func (c command) cycle(client *fencepost.Client) {
@@ -370,6 +422,8 @@ func main() {
 			go jobs[c.ID].run(client)
 		case "check":
 			jobs[c.ID].check()
+		case "running_out":
+			go jobs[c.ID].watchRunningOut(c.Notice)
 		case "detach":
 			go jobs[c.ID].detach(c.Keep)
 		case "release_ticket":
@@ -388,6 +442,8 @@ func main() {
 			go c.inspect(client)
 		case "occupy":
 			c.emit("occupied", fields{"token": strconv.FormatInt(memory.Occupy(c.Resource), 10)})
+		case "supersede":
+			c.supersede(observer)
 		case "revoke":
 			memory.Revoke(c.Resource)
 			c.emit("revoked", fields{})

@@ -232,8 +232,10 @@ func (s *issuer) release(request *pb.ReleaseRequest) *pb.ReleaseResponse {
 	if g := s.find(request.Resource, request.Token); g != nil && g.holder == request.Holder {
 		s.replace(request.Resource, nil, pb.EndedHow_ENDED_HOW_RELEASED)
 	}
-	if s.ended[request.Token] != pb.EndedHow_ENDED_HOW_RELEASED {
+	if how, found := s.ended[request.Token]; !found {
 		return &pb.ReleaseResponse{}
+	} else if how != pb.EndedHow_ENDED_HOW_RELEASED {
+		return &pb.ReleaseResponse{Outcome: &pb.ReleaseResponse_Ended{Ended: &pb.Ended{How: how}}}
 	}
 	return &pb.ReleaseResponse{Outcome: &pb.ReleaseResponse_Released{Released: &pb.Released{}}}
 }
@@ -314,7 +316,7 @@ func (s *issuer) OnRevocation(resource string, token uint64, lose func()) {
 	defer s.mu.Unlock()
 	if g := s.find(resource, token); g != nil {
 		g.lose = lose
-	} else {
+	} else if s.ended[token] == pb.EndedHow_ENDED_HOW_REVOKED {
 		lose()
 	}
 }

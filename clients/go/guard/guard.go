@@ -17,7 +17,7 @@ import (
 var ErrNotFound = errors.New("guard: row not found")
 
 // ErrOldSnapshot means that a MySQL transaction has read before it was fenced, and another one was
-// admitted since. Run the whole transaction again.
+// admitted since. Run the whole transaction again. It is the only error of a guard that is temporary.
 var ErrOldSnapshot = errors.New("guard: the transaction's snapshot is older than the mark; run it again, and raise the mark before the first read")
 
 // ErrMissingTable means that the table of marks does not exist. The error that wraps it names the

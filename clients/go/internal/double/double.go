@@ -6,7 +6,7 @@ import "google.golang.org/grpc"
 // A Cluster answers the calls of a client in memory.
 type Cluster interface {
 	grpc.ClientConnInterface
-	// OnRevocation calls lose when the grant is revoked, or immediately if it has already ended.
+	// OnRevocation calls lose when the grant is revoked, or immediately if it already was.
 	OnRevocation(resource string, token uint64, lose func())
 }
 
