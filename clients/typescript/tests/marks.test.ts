@@ -44,7 +44,7 @@ test("the first token decides the issuer, unless the guard has one", async () =>
   const { raise } = await open();
   await raise({ token: 5n, resource: "a" }, { issuer: "the prod" });
   const foreign = { name: "ForeignTokenError", presented: "test", expected: "the prod" };
-  await assert.rejects(raise(fence(4n, "a", "test")), foreign);
+  for (const token of [4n, 5n, 6n]) await assert.rejects(raise(fence(token, "a", "test")), foreign);
   await assert.rejects(raise(fence(4n, "new", "test"), { issuer: "the prod" }), foreign);
 });
 
