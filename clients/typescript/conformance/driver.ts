@@ -29,6 +29,7 @@ interface Command {
   at_most_ms?: number;
   timeout_ms?: number;
   keep_ms: number;
+  notice_ms: number;
   ticket: string;
   owner?: string;
   count: number;
@@ -41,6 +42,7 @@ const memory = process.argv.includes("--memory") ? MemoryCluster.isolated() : un
 const listener = chooseListener();
 const client = memory?.client({ listener }) ?? new Client({ listener });
 const blocks = new Map<string, Block>();
+const rivals: Client[] = [];
 
 function emit(event: string, id?: string, fields: object = {}): void {
   console.log(JSON.stringify({ event, id, ...fields }));
@@ -62,6 +64,11 @@ function chooseListener(): Listener | undefined {
   };
 }
 
+/** The advice about endpoints is in the cause. */
+const describeLoss = ({ reason, message, cause }: LeaseLostError) => ({
+  reason,
+  message: cause instanceof Error ? `${message}: ${cause.message}` : message,
+});
 const nameOf = ({ resource, token }: Lease) => ({ resource, token: String(token) });
 const optionsOf = (command: Command) => ({
   ttlMs: command.ttl_ms,
@@ -77,6 +84,7 @@ class Block {
   readonly cancellation = new AbortController();
   end = () => {};
   #isDetaching = false;
+  #hasWorkEnded = false;
   readonly #ended = new Promise<void>((resolve) => (this.end = resolve));
 
   constructor(readonly id: string) {
@@ -84,14 +92,25 @@ class Block {
   }
 
   async keep(lease: Lease | LeaseGroup): Promise<void> {
-    const onLost = () => this.#isDetaching || emit("lost", this.id);
     this.leases.push(lease);
-    lease.signal.addEventListener("abort", onLost);
+    this.#listen(lease.signal, () => emit("lost", this.id, describeLoss(lease.signal.reason as LeaseLostError)));
     await this.#ended;
-    lease.signal.removeEventListener("abort", onLost);
+    this.#hasWorkEnded = true;
   }
 
-  /** The signal of a lease also aborts when a detach begins, which is no loss. */
+  watch(noticeMs: number): void {
+    const signal = client.runningOut(this.leases[0]!, noticeMs);
+    emit("watching", this.id);
+    this.#listen(signal, () => emit("running_out", this.id));
+  }
+
+  /** The signals of a lease also abort after the work and when a detach begins, which is no loss. */
+  #listen(signal: AbortSignal, action: () => void): void {
+    const onAbort = () => this.#hasWorkEnded || this.#isDetaching || action();
+    if (signal.aborted) onAbort();
+    else signal.addEventListener("abort", onAbort);
+  }
+
   detach(keepMs: number): Promise<string> {
     const held = this.leases[0]!;
     this.#isDetaching = true;
@@ -110,17 +129,21 @@ class Block {
     }
   }
 
+  remainingMs(): number {
+    return this.leases.length > 0 ? Math.min(...this.leases.map((lease) => client.remainingMs(lease))) : 0;
+  }
+
   /** Reports the result when the library has returned from all `holds`. */
   async finish(holds: Promise<void>[]): Promise<void> {
     const { signal } = this.cancellation;
-    let lost = false;
+    let loss: LeaseLostError | undefined;
     const onError = (error: unknown) => {
-      if (error instanceof LeaseLostError) lost = true;
+      if (error instanceof LeaseLostError) loss ??= error;
       else if (error !== signal.reason) throw error;
     };
     await Promise.all(holds.map((hold) => hold.catch(onError))).finally(this.end);
     if (signal.aborted) emit("cancelled", this.id);
-    else emit("released", this.id, { lost });
+    else emit("released", this.id, { lost: loss !== undefined, reason: loss?.reason });
   }
 }
 
@@ -184,6 +207,15 @@ async function inspect({ id, resource }: Command, reader = client): Promise<void
   emit("inspected", id, { token: grant?.token.toString() ?? null, holder: grant?.holder ?? null, waiters });
 }
 
+/** A second client resumes the ticket of the current holder, and keeps the lock until the driver ends. */
+async function supersede({ id, resource }: Command): Promise<void> {
+  const rival = memory!.client();
+  rivals.push(rival);
+  const { holder, token } = (await rival.inspect(resource)).grant!;
+  const lease = await rival.resume(JSON.stringify({ resource, holder, token: String(token), issuer: "memory" }));
+  emit("occupied", id, { token: String(lease.token) });
+}
+
 async function run(command: Command): Promise<void> {
   const { op, id } = command;
   const block = blocks.get(id);
@@ -205,6 +237,8 @@ async function run(command: Command): Promise<void> {
     case "move_at_most":
       client.moveAtMost(block!.leases[0]!, command.at_most_ms!);
       return emit("moved", id);
+    case "running_out":
+      return block!.watch(command.notice_ms);
     case "hold_all":
       return holdAll(command);
     case "hold_many":
@@ -219,6 +253,8 @@ async function run(command: Command): Promise<void> {
       return inspect(command, memory!.client());
     case "occupy":
       return emit("occupied", id, { token: String(memory!.occupy(command.resource)) });
+    case "supersede":
+      return supersede(command);
     case "revoke":
       memory!.revoke(command.resource);
       return emit("revoked", id);
@@ -227,7 +263,7 @@ async function run(command: Command): Promise<void> {
       memory!.setAvailable(command.op === "start_cluster");
       return emit("switched", id);
     case "check":
-      return emit("checked", id, { ok: block?.check() ?? false });
+      return emit("checked", id, { ok: block?.check() ?? false, remaining_ms: block?.remainingMs() ?? 0 });
     case "release":
       return block?.end();
     case "cancel":
@@ -259,5 +295,5 @@ createInterface({ input: process.stdin })
     const command = JSON.parse(line) as Command;
     run(command).catch((error: Error) => report(command, error));
   })
-  .on("close", () => void client.close());
+  .on("close", () => [client, ...rivals].forEach((each) => void each.close()));
 emit("ready");

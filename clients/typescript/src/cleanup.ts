@@ -3,7 +3,7 @@ import { status } from "@grpc/grpc-js";
 import { ATTEMPT_MS } from "./call.js";
 import { after, nowMs, onAbort, within } from "./clock.js";
 import { ClientClosedError } from "./errors.js";
-import { EndedHow, Issuer } from "./gen/fencepost/v1/issuer_pb.js";
+import { Issuer, type EndedHow } from "./gen/fencepost/v1/issuer_pb.js";
 import type { GrantKey } from "./lease.js";
 import { isNodeAtLimit, isRetryable, StatusError } from "./status.js";
 import type { CallParameters, Transport } from "./transport.js";
@@ -39,7 +39,7 @@ interface CleanupJob {
   hasFailed?: boolean;
   hasWarned: boolean;
   onGiveUp?: () => void;
-  resolve(wasRevoked: boolean): void;
+  resolve(how: EndedHow | undefined): void;
 }
 
 /**
@@ -68,8 +68,13 @@ export class Cleanup {
     onAbort(this.#closed.signal, () => {});
   }
 
-  /** Tries for `retryMs`, and never rejects. Returns whether an operator had revoked the grant. */
-  add(key: RequestKey | GrantKey, retryMs: number, keepUntil = -Infinity, onGiveUp?: () => void): Promise<boolean> {
+  /** Tries for `retryMs`, and never rejects. Returns how the grant had ended, if that was before this job. */
+  add(
+    key: RequestKey | GrantKey,
+    retryMs: number,
+    keepUntil = -Infinity,
+    onGiveUp?: () => void,
+  ): Promise<EndedHow | undefined> {
     return new Promise((resolve) => {
       const addedAt = nowMs();
       const giveUpAt = addedAt + Math.max(retryMs, this.transport.timeoutMs);
@@ -120,7 +125,7 @@ export class Cleanup {
     this.#dispatch();
   }
 
-  async #send(job: CleanupJob): Promise<boolean> {
+  async #send(job: CleanupJob): Promise<EndedHow | undefined> {
     const restMs = () => Math.ceil(job.keepUntil - nowMs());
     const keepsLock = restMs() > 0;
     const parameters: CallParameters<unknown> = {
@@ -144,7 +149,7 @@ export class Cleanup {
     };
     if ("requestId" in job.key) {
       const token = await this.#withdraw(job.key, parameters);
-      if (!token) return false;
+      if (!token) return undefined;
       job.key = { resource: job.key.resource, holder: job.key.holder, token };
     }
     const { key } = job;
@@ -152,7 +157,7 @@ export class Cleanup {
     const outcome = keepsLock
       ? (await this.transport.call(Issuer.method.renew, lastRenewal, parameters)).outcomes[0]?.outcome
       : (await this.transport.call(Issuer.method.release, () => key, parameters)).outcome;
-    return outcome?.case === "ended" && outcome.value.how === EndedHow.REVOKED;
+    return outcome?.case === "ended" ? outcome.value.how : undefined;
   }
 
   /** Returns the token if the request was granted. */
@@ -216,12 +221,12 @@ export class Cleanup {
     if (!this.#jobs.has(job)) return;
     warn(`${job.key.resource} may stay locked until its lease expires, because its release was given up: ${why}`);
     job.onGiveUp?.();
-    this.#finish(job, false);
+    this.#finish(job, undefined);
   }
 
-  #finish(job: CleanupJob, wasRevoked: boolean): void {
+  #finish(job: CleanupJob, how: EndedHow | undefined): void {
     for (const jobs of [this.#jobs, this.#ready, this.#parked]) jobs.delete(job);
-    job.resolve(wasRevoked);
+    job.resolve(how);
     if (this.#jobs.size === 0) this.#onEmpty?.();
   }
 }

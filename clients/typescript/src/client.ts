@@ -1,14 +1,7 @@
 import { Calls } from "./call.js";
 import { Cleanup } from "./cleanup.js";
 import { onAbort } from "./clock.js";
-import {
-  CallFailedError,
-  CLIENT_CLOSED,
-  ClientClosedError,
-  InvalidArgumentError,
-  LeaseLostError,
-  NotAcquiredError,
-} from "./errors.js";
+import { CallFailedError, ClientClosedError, InvalidArgumentError, NotAcquiredError } from "./errors.js";
 import { EventQueue } from "./events.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import { acquireAll, sortedResources, type LeaseGroup } from "./group.js";
@@ -17,7 +10,8 @@ import { startHandle, type StartedHold, type LeaseGroupHandle, type LeaseHandle 
 import { Hold, type HoldTimes, type Session } from "./hold.js";
 import { changes, follow, type CurrentHolder } from "./holders.js";
 import { withJson } from "./json.js";
-import { DETACH, MOVE_AT_MOST, type GrantKey, type HeldLease, type Lease } from "./lease.js";
+import { DETACH, MOVE_AT_MOST, REMAINING_MS, RUNNING_OUT, type GrantKey, type HeldLease, type Lease } from "./lease.js";
+import { CLOSED, CLUSTER_REPLACED } from "./loss.js";
 import { HOLDER_START_CHARS, ownerOf, validOwner } from "./owner.js";
 import { AdmitCall } from "./register.js";
 import { Renewer } from "./renewer.js";
@@ -96,7 +90,7 @@ export class Client {
     const given = (options as { [TRANSPORT]?: Transport } | null)?.[TRANSPORT];
     const settings = resolveSettings(options, given ? {} : process.env);
     const events = settings.listener && new EventQueue(settings.listener);
-    const onClusterReplaced = () => renewer.endAll("the cluster was formed anew");
+    const onClusterReplaced = () => renewer.endAll(CLUSTER_REPLACED);
     const transport = given ?? new Calls(settings, onClusterReplaced, events, () => renewer.hasLeases);
     const renewer: Renewer = new Renewer(transport);
     const cleanup = new Cleanup(transport);
@@ -192,7 +186,26 @@ export class Client {
    * call, and does not shorten a minimum hold. Throws a `LeaseLostError` if the lock is lost.
    */
   moveAtMost(lease: Lease | LeaseGroup, atMostMs: number): void {
-    methodOf(lease, MOVE_AT_MOST, "must be a lease or a group from a client")(atMostMs);
+    methodOf(lease, MOVE_AT_MOST)(atMostMs);
+  }
+
+  /**
+   * Returns the whole milliseconds until a lease counts as lost or reaches its maximum hold, and 0 after its end. A group
+   * gives its smallest. It reads the clock and makes no call. The cluster can still end the lease earlier.
+   */
+  remainingMs(lease: Lease | LeaseGroup): number {
+    return methodOf(lease, REMAINING_MS)();
+  }
+
+  /**
+   * Returns a signal that aborts with a "TimeoutError" once `remainingMs` is below `noticeMs`. That is no loss, and
+   * renewals continue. Like the lease's own signal, it aborts with a `LeaseLostError` at a loss and at the hold's end.
+   *
+   * Half of the TTL is always a valid notice. The limit is two thirds, minus the lease's margin and the time for a
+   * renewal: 18.9 s with the default TTL. Calls with the same notice share one signal until it has aborted.
+   */
+  runningOut(lease: Lease | LeaseGroup, noticeMs: number): AbortSignal {
+    return methodOf(lease, RUNNING_OUT)(noticeMs);
   }
 
   /**
@@ -203,7 +216,7 @@ export class Client {
    * cancelled, there is no ticket, and the lock is released. The lease's own `signal` does not cancel it.
    */
   async detach(lease: Lease, keepMs: number, options: CallOptions = {}): Promise<string> {
-    return methodOf(lease, DETACH, "must be a single lease from a client")(keepMs, options);
+    return methodOf(lease, DETACH, "a single lease")(keepMs, options);
   }
 
   /**
@@ -318,7 +331,7 @@ export class Client {
     this.#closing ??= Promise.resolve().then(async () => {
       const { transport, renewer, cleanup, events, unreleased } = this.#session;
       this.#closed.abort(new ClientClosedError());
-      renewer.endAll(CLIENT_CLOSED);
+      renewer.endAll(CLOSED);
       await Promise.allSettled(this.#calls);
       for (const hold of unreleased) void hold.releaseAll();
       await cleanup.close();
@@ -401,8 +414,8 @@ export class Client {
       if (hold.detachment && (await hold.detachment)) return undefined;
       const loss = lossOf(held);
       const waitMs = Math.min(hold.timeoutMs, loss ? FAILED_WAIT_MS : Infinity);
-      const revoked = await hold.releaseWithin(waitMs, signal);
-      return loss ?? (revoked ? new LeaseLostError(revoked, "the cluster reports it as revoked") : undefined);
+      const lossAtRelease = await hold.releaseWithin(waitMs, signal);
+      return loss ?? lossAtRelease;
     };
     return { held, end };
   }
@@ -463,9 +476,13 @@ async function runWork<T, H extends Held>(
   return result;
 }
 
-function methodOf<K extends typeof DETACH | typeof MOVE_AT_MOST>(held: unknown, key: K, rule: string): HeldLease[K] {
+function methodOf<K extends keyof HeldLease & symbol>(
+  held: unknown,
+  key: K,
+  what = "a lease or a group",
+): HeldLease[K] {
   const method = (held as HeldLease | undefined)?.[key];
-  if (typeof method !== "function") throw new InvalidArgumentError("lease", rule);
+  if (typeof method !== "function") throw new InvalidArgumentError("lease", `must be ${what} from a client`);
   return method;
 }
 

@@ -8,6 +8,8 @@ import { MessageChannel } from "node:worker_threads";
 
 /** A timer that is so late shows a blocked event loop. The response may have arrived, so it gets this time again. */
 const STALL_MS = 50;
+/** Timers stop during a suspend, so those of a lease read the clock at least this often. */
+export const CLOCK_CHECK_MS = 100;
 
 const { setTimeout, clearTimeout } = timers;
 /** Sinon, Vitest and node:test also patch the module, and may have done so before this one was loaded. */

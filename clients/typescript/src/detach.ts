@@ -1,8 +1,8 @@
 import { ATTEMPT_MS } from "./call.js";
-import { CallFailedError, LeaseLostError } from "./errors.js";
+import { CallFailedError } from "./errors.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Grant } from "./lease.js";
-import { whyEnded } from "./renewer.js";
+import { lossError, lossIn } from "./loss.js";
 import { formatTicket } from "./ticket.js";
 import type { Transport } from "./transport.js";
 
@@ -18,6 +18,6 @@ export async function renewForTicket(
   const limits = { signal, timeoutMs, attemptMs: Math.min(ATTEMPT_MS, ttlMs / 6) };
   const outcome = (await transport.call(Issuer.method.renew, () => request, limits)).outcomes[0]?.outcome;
   if (outcome?.case === "renewed") return formatTicket({ ...key, issuer });
-  const why = whyEnded(outcome);
-  throw why ? new LeaseLostError(key.resource, why) : new CallFailedError("the response to Renew lacks an outcome");
+  const loss = lossIn(outcome);
+  throw loss ? lossError(key.resource, loss) : new CallFailedError("the response to Renew lacks an outcome");
 }

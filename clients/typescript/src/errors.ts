@@ -4,9 +4,6 @@ import { withJson } from "./json.js";
 /** DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED and UNAVAILABLE. The guards use this file, and must not load gRPC. */
 const TEMPORARY_CODES = [4, 8, 14];
 
-/** Why the leases of a closing client are lost. */
-export const CLIENT_CLOSED = "the client was closed";
-
 /** The base class of the errors of this package. Their JSON has their fields and their message. */
 export class FencepostError extends Error {
   override name = "FencepostError";
@@ -52,20 +49,35 @@ export class NotAcquiredError extends FencepostError {
   }
 }
 
+/**
+ * Why a lease has ended. Later releases may add reasons.
+ *
+ * - "not_renewed": its deadline passed without an acknowledged renewal, as in an outage or a stall of this process.
+ * - "expired", "revoked", "superseded" and "unknown": the cluster said so. A resume supersedes a running holder.
+ * - "released": the cluster said so, or this process has released or detached the lease.
+ * - "maximum_hold": it has reached `atMostMs`.
+ * - "closed": the client was closed.
+ * - "failed": the client cannot go on. So far, only the clients of other languages report this.
+ */
+export type LossReason =
+  "not_renewed" | "expired" | "revoked" | "superseded" | "unknown" | "released" | "maximum_hold" | "closed" | "failed";
+
 /** The lease has ended, and another holder may have the lock. */
 export class LeaseLostError extends FencepostError {
   override name = "LeaseLostError";
+  readonly reason: LossReason;
 
   constructor(
     readonly resource: string,
     why: string,
-    options?: { cause?: unknown },
+    options?: { cause?: unknown; reason?: LossReason | undefined },
   ) {
     super(`${resource} is no longer held: ${why}`, options);
+    this.reason = options?.reason ?? "unknown";
   }
 
   override get isTemporary(): boolean {
-    return !this.message.endsWith(`: ${CLIENT_CLOSED}`);
+    return this.reason !== "closed";
   }
 }
 

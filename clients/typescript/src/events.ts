@@ -33,7 +33,10 @@ export interface Event {
   readonly ttlMs: number;
   /** For "node_changed": the IP address and port of the node that now answers. */
   readonly node: string;
-  /** For "renewal_failed" and "lost", and for "not_acquired" after a failure or a cancellation. */
+  /**
+   * For "renewal_failed", and for "not_acquired" after a failure or a cancellation. For "lost", it is the
+   * `LeaseLostError`, which has the reason of the loss.
+   */
   readonly error: unknown;
   /** For "not_acquired". */
   readonly reason?: NotAcquiredReason | undefined;

@@ -6,7 +6,7 @@ import { abortable, nowMs, onAbort, within } from "./clock.js";
 import { FencepostError, InvalidArgumentError } from "./errors.js";
 import { lostBeforeUse, type Hold } from "./hold.js";
 import { withJson } from "./json.js";
-import { MOVE_AT_MOST, type Grant, type Lease } from "./lease.js";
+import type { Grant, Lease, TimeMethods } from "./lease.js";
 import { StatusError } from "./status.js";
 import { validName } from "./validate.js";
 
@@ -25,10 +25,7 @@ export interface LeaseGroup {
 }
 
 /** A group as a client provides it. Its leases cannot be detached, because each would be resumed separately. */
-export interface HeldLeaseGroup extends LeaseGroup {
-  /** Applies to all locks together. */
-  [MOVE_AT_MOST](atMostMs: number): void;
-}
+export interface HeldLeaseGroup extends LeaseGroup, TimeMethods {}
 
 /** Checks the names, removes duplicates, and sorts by UTF-8 bytes as clients in all languages do. */
 export function sortedResources(resources: unknown): string[] {
@@ -83,7 +80,7 @@ export async function acquireAll(
       return lease;
     },
     check: () => leases.forEach((lease) => lease.check()),
-    [MOVE_AT_MOST]: (atMostMs: number) => hold.moveAtMost(atMostMs),
+    ...hold.timeMethods(grants),
   });
 }
 

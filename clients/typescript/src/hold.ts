@@ -3,10 +3,14 @@ import { status } from "@grpc/grpc-js";
 import { Acquisition } from "./acquisition.js";
 import type { Cleanup } from "./cleanup.js";
 import { after, Instant, nowMs, onAbort } from "./clock.js";
+import { Countdown } from "./countdown.js";
 import { renewForTicket } from "./detach.js";
 import { InvalidArgumentError, NotAcquiredError, type LeaseLostError } from "./errors.js";
 import type { EventQueue, NotAcquiredReason } from "./events.js";
-import { DETACH, MOVE_AT_MOST, type Grant, type HeldLease } from "./lease.js";
+import { EndedHow } from "./gen/fencepost/v1/issuer_pb.js";
+import { DETACH, MOVE_AT_MOST, REMAINING_MS, RUNNING_OUT } from "./lease.js";
+import type { Grant, HeldLease, TimeMethods } from "./lease.js";
+import { endedAs, lossError } from "./loss.js";
 import { OutageTimer } from "./outage-timer.js";
 import { uniqueHolder } from "./owner.js";
 import type { Renewer } from "./renewer.js";
@@ -54,9 +58,10 @@ export class Hold {
   readonly #begunAt: number;
   /** The grants with which the work has started. */
   #working: Grant[] = [];
+  readonly #countdowns: Countdown[] = [];
   #keepUntil = -Infinity;
   #cancelMaximum?: () => void;
-  #released?: Promise<string | undefined>;
+  #released?: Promise<LeaseLostError | undefined>;
 
   constructor(
     private readonly session: Session,
@@ -129,10 +134,22 @@ export class Hold {
         );
       return this.#detach(grant, ttlMs, options.signal);
     };
-    return Object.assign(grant.toLease(), {
-      [DETACH]: detach,
-      [MOVE_AT_MOST]: (atMostMs: number) => this.moveAtMost(atMostMs),
-    });
+    return Object.assign(grant.toLease(), { [DETACH]: detach }, this.timeMethods([grant]));
+  }
+
+  /** A move applies to all locks of the hold, and the other methods only to `grants`. */
+  timeMethods(grants: readonly Grant[]): TimeMethods {
+    let made: Countdown | undefined;
+    // Most holds never ask for their time.
+    const countdown = () => {
+      if (!made) this.#countdowns.push((made = new Countdown(grants)));
+      return made;
+    };
+    return {
+      [MOVE_AT_MOST]: (atMostMs) => this.#moveAtMost(atMostMs),
+      [REMAINING_MS]: () => countdown().remainingMs(),
+      [RUNNING_OUT]: (noticeMs) => countdown().runningOut(noticeMs),
+    };
   }
 
   /** Ends the hold. Its lock is released only if there is no ticket. */
@@ -214,11 +231,12 @@ export class Hold {
     if (atMostMs) this.#startMaximum(atMostMs);
   }
 
-  moveAtMost(atMostMs: number): void {
+  #moveAtMost(atMostMs: number): void {
     const ms = validDuration("atMostMs", atMostMs, 0);
     for (const grant of this.#working) grant.check();
     this.#cancelMaximum?.();
     this.#startMaximum(ms);
+    for (const countdown of this.#countdowns) countdown.review();
   }
 
   #startMaximum(atMostMs: number): void {
@@ -231,35 +249,39 @@ export class Hold {
     this.#cancelMaximum = after(atMostMs, notify, true);
   }
 
-  /** Hands one lock to the cleanup. Returns the resource if an operator had revoked its grant. */
-  async release(resource: string, onGiveUp?: () => void): Promise<string | undefined> {
+  /** Hands one lock to the cleanup. Returns the loss if the response shows that the lock was taken from this hold. */
+  async release(resource: string, onGiveUp?: () => void): Promise<LeaseLostError | undefined> {
     const lock = this.#locks.get(resource);
     if (!lock) return undefined;
     this.#locks.delete(resource);
     const { acquisition, grant } = lock;
     grant?.release();
-    const tasks = acquisition
-      .remains()
-      .map((key) => this.session.cleanup.add(key, acquisition.lifeMs, this.#keepUntil, onGiveUp));
-    return (await Promise.all(tasks)).includes(true) ? resource : undefined;
+    const keys = acquisition.remains();
+    const ends = await Promise.all(
+      keys.map((key) => this.session.cleanup.add(key, acquisition.lifeMs, this.#keepUntil, onGiveUp)),
+    );
+    // The other keys are earlier requests, whose grants this hold may have superseded itself.
+    const how = grant && ends[keys.indexOf(grant.key)];
+    // A lease can also expire or be forgotten after the work, while its release is on the way.
+    return how === EndedHow.REVOKED || how === EndedHow.SUPERSEDED ? lossError(resource, endedAs(how)) : undefined;
   }
 
-  /** Releases all locks, once. Returns the first resource whose grant an operator had revoked. */
-  releaseAll(): Promise<string | undefined> {
+  /** Releases all locks, once. Returns the first loss that this shows. */
+  releaseAll(): Promise<LeaseLostError | undefined> {
     this.#cancelMaximum?.();
     this.session.unreleased.delete(this);
-    this.#released ??= Promise.all([...this.#locks.keys()].map((resource) => this.release(resource))).then((revoked) =>
-      revoked.find(Boolean),
+    this.#released ??= Promise.all([...this.#locks.keys()].map((resource) => this.release(resource))).then((losses) =>
+      losses.find(Boolean),
     );
     return this.#released;
   }
 
   /** Like `releaseAll`, but waits for at most `ms`, and only briefly once `signal` has aborted. */
-  releaseWithin(ms: number, signal: AbortSignal | undefined): Promise<string | undefined> {
+  releaseWithin(ms: number, signal: AbortSignal | undefined): Promise<LeaseLostError | undefined> {
     return new Promise((resolve) => {
-      const end = (revoked?: string) => {
+      const end = (loss?: LeaseLostError) => {
         for (const stop of stops) stop();
-        resolve(revoked);
+        resolve(loss);
       };
       const stops = [after(ms, end)];
       stops.push(onAbort(signal, () => stops.push(after(CANCELLED_WAIT_MS, end))));

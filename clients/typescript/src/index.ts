@@ -13,7 +13,7 @@ export {
   NotAcquiredError,
   TicketRefusedError,
 } from "./errors.js";
-export type { TicketRefusedReason } from "./errors.js";
+export type { LossReason, TicketRefusedReason } from "./errors.js";
 export type { Event, EventKind, Listener, NotAcquiredReason } from "./events.js";
 export type { LeaseGroup } from "./group.js";
 export type { LeaseGroupHandle, LeaseHandle } from "./handle.js";

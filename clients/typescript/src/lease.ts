@@ -1,8 +1,8 @@
 import { Instant } from "./clock.js";
-import { LeaseLostError } from "./errors.js";
 import type { EventKind, EventQueue } from "./events.js";
 import { fencingHeaders } from "./guard/headers.js";
 import { withJson } from "./json.js";
+import { DETACHED, lossError, notRenewed, RELEASED, type Loss } from "./loss.js";
 
 /** A lock that this process holds. */
 export interface Lease {
@@ -24,14 +24,22 @@ export interface Lease {
 // Symbols, so that plain JavaScript does not come to rely on these methods. Two copies of the package share them.
 export const DETACH = Symbol.for("fencepost.detach");
 export const MOVE_AT_MOST = Symbol.for("fencepost.moveAtMost");
+export const REMAINING_MS = Symbol.for("fencepost.remainingMs");
+export const RUNNING_OUT = Symbol.for("fencepost.runningOut");
+
+/** The parts behind the client's methods of the same names, which take a lease or a group. */
+export interface TimeMethods {
+  [MOVE_AT_MOST](atMostMs: number): void;
+  [REMAINING_MS](): number;
+  [RUNNING_OUT](noticeMs: number): AbortSignal;
+}
 
 /**
- * A lease with the parts behind `Client.detach` and `Client.moveAtMost`. No public signature may name it: programs
- * implement `Lease` in their test doubles, which must keep compiling.
+ * A lease with the parts behind the client's methods. No public signature may name it: programs implement `Lease` in
+ * their test doubles, which must keep compiling.
  */
-export interface HeldLease extends Lease {
+export interface HeldLease extends Lease, TimeMethods {
   [DETACH](keepMs: number, options?: { signal?: AbortSignal | undefined }): Promise<string>;
-  [MOVE_AT_MOST](atMostMs: number): void;
 }
 
 /** Identifies a grant in Renew and Release. It has no TTL: a delayed renewal that sets one could shorten the lease. */
@@ -46,9 +54,6 @@ export interface Acknowledgement {
 /** Without this method, `console.log` would show the getter of a signal, and not its state. */
 const INSPECT = Symbol.for("nodejs.util.inspect.custom");
 
-const RELEASED = "it was released";
-const DETACHED = "a detach has ended its lease";
-
 function copy(this: object): object {
   return { ...this };
 }
@@ -57,11 +62,13 @@ function copy(this: object): object {
 export class Grant {
   /** Why renewals have failed since the last acknowledgement. */
   renewalError: unknown;
+  /** Returns for how long this process was stalled since it sent the last acknowledged request. */
+  stalledMs?: () => number;
   /** The maximum hold, once the work has started. */
   maximum?: { since: Instant; ms: number };
   /** Runs when the lease ends, before the listeners of `signal`. */
   onEnd?: () => void;
-  #end?: { why: string; cause: unknown };
+  #end?: Loss;
   #controller?: AbortController;
   /** Set from the event "acquired" on. The queue lock of a semaphore has no events. */
   #reporting?: { events: EventQueue; since: Instant };
@@ -107,9 +114,24 @@ export class Grant {
     if (!this.isLive()) this.signal.throwIfAborted();
   }
 
-  /** The time until the deadline, which leaves a margin for late timers. */
+  /** The deadline is so much before the end of the lease, because timers can be late. */
+  get marginMs(): number {
+    return Math.min(this.ttlMs / 20, 100);
+  }
+
+  /** The time until the deadline. */
   remainingMs(): number {
-    return this.last.leaseMs - Math.min(this.ttlMs / 20, 100) - this.last.sent.elapsedMs();
+    return this.last.leaseMs - this.marginMs - this.last.sent.elapsedMs();
+  }
+
+  /** The time until the deadline or the maximum hold, and zero after the end. */
+  usableMs(): number {
+    const ms = Math.min(this.remainingMs(), this.#untilMaximumMs());
+    return this.isLive() ? Math.max(0, ms) : 0;
+  }
+
+  #untilMaximumMs(): number {
+    return this.maximum ? this.maximum.ms - this.maximum.since.elapsedMs() : Infinity;
   }
 
   untilRenewalMs(): number {
@@ -118,8 +140,8 @@ export class Grant {
 
   /** Ends the lease if its deadline has passed, and returns whether it continues. */
   isLive(): boolean {
-    if (this.maximum && this.maximum.since.elapsedMs() >= this.maximum.ms) this.endAtMaximum();
-    if (this.remainingMs() <= 0) this.end("its lease was not renewed in time", this.renewalError);
+    if (this.#untilMaximumMs() <= 0) this.endAtMaximum();
+    if (this.remainingMs() <= 0) this.end(notRenewed(this.ttlMs, this.stalledMs?.() ?? 0, this.renewalError));
     return !this.#end;
   }
 
@@ -156,35 +178,30 @@ export class Grant {
   }
 
   endAtMaximum(): void {
-    this.end(`the maximum hold of ${this.maximum?.ms} ms is over`);
+    this.end({ reason: "maximum_hold", why: `the maximum hold of ${this.maximum?.ms} ms is over` });
   }
 
-  end(why: string, cause?: unknown): void {
+  end(loss: Loss): void {
     if (this.#end) return;
-    this.#end = { why, cause };
+    this.#end = loss;
     this.#reportIfEnded();
     this.onEnd?.();
     this.#abortIfEnded();
   }
 
   #abortIfEnded(): void {
-    if (this.#end) this.#controller?.abort(this.#lossError());
+    if (this.#end) this.#controller?.abort(lossError(this.key.resource, this.#end));
   }
 
   #reportIfEnded(): void {
     if (!this.#end || !this.#reporting) return;
     const heldMs = this.#reporting.since.elapsedMs();
-    if (this.#end.why === RELEASED || this.#end.why === DETACHED) this.#report("released", heldMs);
-    else this.#report("lost", heldMs, this.#lossError());
+    if (this.#end === RELEASED || this.#end === DETACHED) this.#report("released", heldMs);
+    else this.#report("lost", heldMs, lossError(this.key.resource, this.#end));
   }
 
   #report(kind: EventKind, ms: number, error?: unknown): void {
     const { resource, token } = this.key;
     this.#reporting?.events.add(kind, { resource, token, durationMs: Math.max(0, ms), ttlMs: this.ttlMs, error });
-  }
-
-  #lossError(): LeaseLostError {
-    const { why, cause } = this.#end!;
-    return new LeaseLostError(this.key.resource, why, cause ? { cause } : {});
   }
 }

@@ -1,16 +1,16 @@
 import { status } from "@grpc/grpc-js";
 
 import { ATTEMPT_MS } from "./call.js";
-import { after, Instant, nowMs, sleep } from "./clock.js";
+import { after, CLOCK_CHECK_MS, Instant, nowMs, sleep } from "./clock.js";
 import { CallFailedError } from "./errors.js";
-import { EndedHow, Issuer, type RenewOutcome } from "./gen/fencepost/v1/issuer_pb.js";
+import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Grant } from "./lease.js";
+import { lossIn, type Loss } from "./loss.js";
+import { StallMeter } from "./stalls.js";
 import type { Transport } from "./transport.js";
 
 /** The protocol's limit for one Renew. */
 const BATCH_MAX = 400;
-/** Timers stop during a suspend, so the renewer reads the clock at least this often. */
-const TICK_MS = 100;
 
 /** The grants of one Renew in progress. */
 interface Batch {
@@ -24,6 +24,7 @@ export class Renewer {
   /** The newest of these for each resource. */
   readonly #byResource = new Map<string, Grant>();
   readonly #renewing = new Map<Grant, Batch>();
+  readonly #stalls = new StallMeter();
   #cancelTick?: () => void;
   #nextTick = Infinity;
 
@@ -33,6 +34,7 @@ export class Renewer {
   add(grant: Grant): void {
     this.#grants.add(grant);
     this.#byResource.set(grant.key.resource, grant);
+    grant.stalledMs = this.#stalls.start();
     grant.onEnd = () => this.#remove(grant);
     this.#tickWithin(grant.untilRenewalMs());
   }
@@ -45,8 +47,8 @@ export class Renewer {
     return this.#byResource.has(resource);
   }
 
-  endAll(why: string): void {
-    for (const grant of this.#grants) grant.end(why);
+  endAll(loss: Loss): void {
+    for (const grant of this.#grants) grant.end(loss);
   }
 
   #remove(grant: Grant): void {
@@ -56,6 +58,7 @@ export class Renewer {
     if (this.#grants.size > 0) return;
     this.#cancelTick?.();
     this.#nextTick = Infinity;
+    this.#stalls.expect(undefined);
   }
 
   #leaveBatch(grant: Grant): void {
@@ -66,22 +69,23 @@ export class Renewer {
   }
 
   #tickWithin(ms: number): void {
-    const delayMs = Math.max(0, Math.min(ms, TICK_MS));
+    const delayMs = Math.max(0, Math.min(ms, CLOCK_CHECK_MS));
     if (this.#grants.size === 0 || nowMs() + delayMs >= this.#nextTick) return;
     this.#cancelTick?.();
     this.#nextTick = nowMs() + delayMs;
+    this.#stalls.expect(delayMs);
     this.#cancelTick = after(delayMs, () => this.#tick());
   }
 
   #tick(): void {
     const due: Grant[] = [];
-    let nextMs = TICK_MS;
+    let nextMs = CLOCK_CHECK_MS;
     for (const grant of this.#grants) {
       if (!grant.isLive()) continue;
       nextMs = Math.min(nextMs, grant.remainingMs());
       if (this.#renewing.has(grant)) continue;
       // Leases that are almost due share the call.
-      if (grant.untilRenewalMs() <= Math.min(grant.ttlMs / 30, TICK_MS)) due.push(grant);
+      if (grant.untilRenewalMs() <= Math.min(grant.ttlMs / 30, CLOCK_CHECK_MS)) due.push(grant);
       else nextMs = Math.min(nextMs, grant.untilRenewalMs());
     }
     // The shortest TTL of a batch sets its timeout, so similar ones go together.
@@ -115,9 +119,11 @@ export class Renewer {
   async #call(batch: Batch, attemptMs: number): Promise<void> {
     let grants = [...batch.grants];
     let sent = new Instant();
+    let stalledMs = this.#stalls.start();
     const request = () => {
       grants = [...batch.grants];
       sent = new Instant();
+      stalledMs = this.#stalls.start();
       return { items: grants.map((grant) => grant.key) };
     };
     // The call ends with the first lease, so that longer ones do not inherit its short attempts.
@@ -130,11 +136,12 @@ export class Renewer {
       const outcome = outcomes[index]?.outcome;
       if (outcome?.case === "renewed") {
         grant.renewed({ sent, leaseMs: Number(outcome.value.leaseMs) });
+        grant.stalledMs = stalledMs;
         this.#leaveBatch(grant);
         this.#tickWithin(grant.untilRenewalMs());
       } else {
-        const why = whyEnded(outcome);
-        if (why) grant.end(why);
+        const loss = lossIn(outcome);
+        if (loss) grant.end(loss);
       }
     }
     if (batch.grants.size === 0) return;
@@ -142,11 +149,4 @@ export class Renewer {
     onAnyFailure(error);
     throw error;
   }
-}
-
-/** Returns the cause of a loss, if the outcome of a renewal shows one. */
-export function whyEnded(outcome: RenewOutcome["outcome"] | undefined): string | undefined {
-  if (outcome?.case === "unknown") return "the cluster does not know its token";
-  if (outcome?.case !== "ended") return undefined;
-  return `the cluster reports it as ${EndedHow[outcome.value.how]?.toLowerCase() ?? "ended"}`;
 }

@@ -23,7 +23,7 @@ interface Lock {
   ttlMs: number;
   expiresAt: number;
   cancelExpiry?: () => void;
-  onRevoked?: () => void;
+  onRevoked?: (how: EndedHow) => void;
   /** The id of the resume that has made this grant. */
   resumedBy?: Uint8Array;
   /** In order, by holder. */
@@ -92,7 +92,9 @@ export class MemoryIssuer {
 
   release(key: GrantKey): MessageInitShape<typeof v1.ReleaseResponseSchema> {
     if (this.#find(key)) this.#end(key.resource, "RELEASED");
-    return this.#ended.get(key.token) === EndedHow.RELEASED ? outcome("released", {}) : outcome("unknown", {});
+    const how = this.#ended.get(key.token);
+    if (how === EndedHow.RELEASED) return outcome("released", {});
+    return how ? outcome("ended", { how }) : outcome("unknown", {});
   }
 
   inspect(resource: string, holder = ""): MessageInitShape<typeof v1.InspectResponseSchema> {
@@ -147,19 +149,19 @@ export class MemoryIssuer {
     const previous = this.#locks.get(resource);
     if (previous) this.#remember(previous.token, EndedHow.REVOKED);
     const { token } = this.#grant(resource, holder, Infinity);
-    previous?.onRevoked?.();
+    previous?.onRevoked?.(EndedHow.REVOKED);
     return token;
   }
 
   revoke(resource: string): void {
-    this.#end(resource, "REVOKED")?.onRevoked?.();
+    this.#end(resource, "REVOKED")?.onRevoked?.(EndedHow.REVOKED);
   }
 
-  /** Runs `action` when the grant is revoked, or now if it has ended. */
-  onRevoked(key: GrantKey, action: () => void): void {
+  /** Runs `action` when the grant is revoked, or now if it has ended in any way. */
+  onRevoked(key: GrantKey, action: (how: EndedHow) => void): void {
     const lock = this.#find(key);
     if (lock) lock.onRevoked = action;
-    else action();
+    else action(this.#ended.get(key.token) ?? EndedHow.UNSPECIFIED);
   }
 
   /** There is no log, so the token stands for the state of a resource. */

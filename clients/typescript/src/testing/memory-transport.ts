@@ -7,6 +7,7 @@ import { Guard, type AdmitRequest } from "../gen/fencepost/v1/guard_pb.js";
 import { Issuer, Tickets } from "../gen/fencepost/v1/issuer_pb.js";
 import type * as v1 from "../gen/fencepost/v1/issuer_pb.js";
 import type { Grant } from "../lease.js";
+import { endedAs } from "../loss.js";
 import { StatusError } from "../status.js";
 import type { CallParameters, Method, Transport } from "../transport.js";
 import type { MemoryIssuer } from "./memory-issuer.js";
@@ -67,7 +68,7 @@ export class MemoryTransport implements Transport {
   }
 
   track(grant: Grant): void {
-    this.issuer.onRevoked(grant.key, () => grant.end("the cluster reports it as revoked"));
+    this.issuer.onRevoked(grant.key, (how) => grant.end(endedAs(how)));
   }
 
   close(): void {}
