@@ -99,6 +99,7 @@ impl HeldLock {
             token: lock.token(),
             reason,
             cause: None,
+            stall: None,
         }))
     }
 

@@ -306,6 +306,23 @@ impl HeldLocks {
         }
     }
 
+    /// The shortest [`HeldLock::remaining`] of the locks.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        let remaining = self.locks.iter().map(HeldLock::remaining);
+        remaining.min().unwrap_or_default()
+    }
+
+    /// Completes when less than `remaining` of any lease is left; see [`HeldLock::running_out`].
+    pub fn running_out(&self, remaining: Duration) -> impl Future<Output = ()> + Send + use<> {
+        let locks = self.locks.iter();
+        let notices = locks.map(|lock| Box::pin(lock.running_out(remaining)));
+        let notices: Vec<_> = notices.collect();
+        async move {
+            select_all(notices).await;
+        }
+    }
+
     /// Runs `work` while all locks are held, and drops it when one is lost.
     ///
     /// # Errors

@@ -246,6 +246,9 @@ impl HeldLock {
     /// continues in the background. Within a [minimum hold](super::Hold::at_least), `Released` means that the lease ends
     /// with it. After [`detach`](Self::detach) has returned a ticket, this does nothing and returns `Released`.
     ///
+    /// **Check the outcome.** `Ended` as revoked or superseded means that another holder may have had the lock during
+    /// your work, although no renewal has noticed it.
+    ///
     /// # Errors
     ///
     /// If no node answered in time. The client then goes on trying in the background, for one TTL.

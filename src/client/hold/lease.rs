@@ -5,6 +5,7 @@
 //! step, so they are in order.
 
 use super::lost::{LockLost, LossReason};
+use super::stalls::Stalls;
 use crate::clock::BootInstant;
 use crate::events::EventQueue;
 use crate::{AcquiredGrant, Error, Event, EventKind};
@@ -39,6 +40,7 @@ pub(super) struct LeaseState {
     pub(super) lease: Duration,
     /// The last failed renewal since then.
     cause: Option<Arc<Error>>,
+    stalls: Stalls,
     lost: Option<LockLost>,
 }
 
@@ -49,6 +51,7 @@ impl LeaseState {
             lost_at: safe_until.minus(margin(lease)),
             lease,
             cause: None,
+            stalls: Stalls::default(),
             lost: None,
         }
     }
@@ -148,7 +151,8 @@ impl Lease {
         self.state.send_if_modified(|state| {
             let has_expired = state.lost.is_none() && state.lost_at <= now;
             if has_expired {
-                self.mark_lost_in(state, LossReason::NotRenewed);
+                let stall = state.stalls.explaining_a_loss(now, state.lease);
+                self.mark_lost_in(state, LossReason::NotRenewed, stall);
             }
             has_expired
         });
@@ -221,12 +225,20 @@ impl Lease {
         });
     }
 
+    /// See [`Stalls::attend`].
+    pub(super) fn attend(&self, now: BootInstant, next: BootInstant) {
+        self.state.send_if_modified(|state| {
+            state.stalls.attend(now, next);
+            false
+        });
+    }
+
     /// Marks the lease as lost. The first reason is kept.
     pub(super) fn mark_lost(&self, reason: LossReason) {
         self.state.send_if_modified(|state| {
             let is_alive = state.lost.is_none();
             if is_alive {
-                self.mark_lost_in(state, reason);
+                self.mark_lost_in(state, reason, None);
             }
             is_alive
         });
@@ -241,7 +253,7 @@ impl Lease {
         self.is_detached.load(Ordering::Acquire)
     }
 
-    fn mark_lost_in(&self, state: &mut LeaseState, reason: LossReason) {
+    fn mark_lost_in(&self, state: &mut LeaseState, reason: LossReason, stall: Option<Duration>) {
         state.safe_until = None;
         state.lost = Some(LockLost {
             resource: self.grant.resource.clone(),
@@ -251,6 +263,7 @@ impl Lease {
                 .cause
                 .take()
                 .filter(|_| reason == LossReason::NotRenewed),
+            stall,
         });
         self.report_end(state);
     }

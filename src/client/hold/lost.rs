@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fencepost_core::grant::EndedHow;
 use fencepost_core::resource::ResourceName;
@@ -17,6 +18,8 @@ pub struct LockLost {
     pub(super) reason: LossReason,
     /// The last failed renewal before the loss.
     pub(super) cause: Option<Arc<Error>>,
+    /// For how long this process was stalled, if that explains the loss.
+    pub(super) stall: Option<Duration>,
 }
 
 /// The reason for the loss of a lock.
@@ -81,9 +84,16 @@ impl fmt::Display for LockLost {
                 f.write_str("the runtime that renewed it has shut down")?
             }
         }
-        match &self.cause {
-            Some(cause) => write!(f, "; {cause}"),
-            None => Ok(()),
+        // After a stall, the last failure is probably a timeout at a healthy node.
+        match (self.stall, &self.cause) {
+            (Some(stall), _) => write!(
+                f,
+                "; this process was stalled for {:.1} s: it was paused, had no CPU time, or blocked its runtime. \
+                 A longer TTL outlasts such a stall",
+                stall.as_secs_f64()
+            ),
+            (None, Some(cause)) => write!(f, "; {cause}"),
+            (None, None) => Ok(()),
         }
     }
 }

@@ -15,6 +15,7 @@ mod sent_ttls;
 mod slot_callers;
 mod slot_watch;
 mod slots;
+mod stalls;
 
 pub use detach::DetachError;
 pub use error::HoldError;

@@ -222,6 +222,7 @@ impl Schedule {
         self.due.remove(&(entry.next, id));
         let lost_at = entry.lease.state(now).lost_at;
         entry.next = entry.renew_at.min(lost_at);
+        entry.lease.attend(now, entry.next);
         self.due.insert((entry.next, id));
     }
 
@@ -482,6 +483,35 @@ mod tests {
         let work = schedule.take_due(at(now));
         assert_eq!(work.expired.len(), 1, "the expired grant is released");
         assert!(schedule.is_empty());
+    }
+
+    #[test]
+    fn only_long_stalls_since_the_last_renewal_explain_a_loss() {
+        // The times at which the task runs, whether the first renewal succeeds, and the stall in the message.
+        for (runs, is_renewed, stall) in [
+            (&[][..], false, Some("19.9 s")),
+            (&[14_000, 19_000, 25_000, 29_000], false, Some("12.0 s")),
+            (&[14_000, 15_000, 17_000, 21_000, 26_000], false, None),
+            (
+                &[21_000, 31_000, 32_000, 34_000, 38_000, 43_000, 48_000],
+                true,
+                None,
+            ),
+        ] {
+            let mut schedule = Schedule::default();
+            let lease = insert(&mut schedule, "a", 1, 0);
+            for (index, &now) in runs.iter().enumerate() {
+                let batch = take_batch(&mut schedule, now);
+                if is_renewed && index == 0 {
+                    schedule.apply_outcomes(at(now), &batch, Ok(vec![renewed(now)]));
+                }
+            }
+            let lost_at = lease.state(at(0)).lost_at;
+            let message = lease.state(lost_at).lost().unwrap().to_string();
+            let named = message.split_once("stalled for ");
+            let named = named.and_then(|(_, rest)| rest.split(':').next());
+            assert_eq!(named, stall, "{runs:?}: {message}");
+        }
     }
 
     #[test]

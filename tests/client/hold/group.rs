@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost::grant::Ttl;
-use fencepost::{Client, EventKind, HoldAll, HoldError, Options};
+use fencepost::{Client, EventKind, HoldAll, HoldError, Options, Renewal};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::fake::{Action, FakeNode};
 use fencepost_testing::waiting::wait_until;
+use futures_util::FutureExt as _;
 use tokio::sync::Notify;
 
 use super::{ManualClock, client, client_on, client_with, in_time};
@@ -135,4 +136,27 @@ async fn a_try_whose_outcome_stays_unknown_ends_the_hold() {
     client.finish().await;
     assert_eq!(requested(&node), "Abcd");
     assert_eq!((node.count("release"), node.count("withdraw")), (2, 1));
+}
+
+#[tokio::test]
+async fn a_group_has_the_time_of_its_shortest_lease() {
+    let node = FakeNode::start_with("renew", || Action::NoAnswer).await;
+    let clock = ManualClock::new();
+    let client = client_on(clock.clone(), &node);
+    let held = hold_four(&client).await.unwrap();
+    let second = Duration::from_secs(1);
+    let mut notice = std::pin::pin!(held.running_out(5 * second));
+    assert_eq!(held.remaining(), 30 * second);
+
+    let shortened = [Renewal {
+        ttl: Ttl::from_ms(10_000).ok(),
+        ..held.locks()[2].grant().renewal()
+    }];
+    assert!(client.renew(&shortened).now_or_never().is_none());
+    clock.advance(4 * second);
+    assert_eq!(held.remaining(), 6 * second);
+    assert!(notice.as_mut().now_or_never().is_none());
+    clock.advance(second);
+    in_time(notice).await;
+    assert!(held.check().is_ok());
 }
