@@ -1,6 +1,10 @@
 //! `fencepost hold` with a command that is stopped or hangs: the warning, and the arguments of the maximum hold.
+//! Also the advice after the cluster has frozen.
 
-use fencepost_testing::running::processes_naming;
+use fencepost_testing::{
+    fake::{Action, FakeNode},
+    running::processes_naming,
+};
 use rustix::process::Signal;
 
 use crate::holding::{expect_code, hold, node};
@@ -80,4 +84,17 @@ async fn a_wrong_maximum_is_refused_before_any_call() {
         assert!(printed.contains(message), "{printed}");
     }
     assert_eq!(node.count("acquire"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_error_after_an_outage_advises_a_longer_ttl() {
+    let node = FakeNode::start_with("renew", || Action::NoAnswer).await;
+    let files = tempfile::tempdir().unwrap();
+    // The first command ends at SIGTERM, and the second is killed.
+    for script in ["sleep 600", "trap '' TERM; sleep 600"] {
+        let printed = expect_code(hold(&node, &["--ttl", "3s"], script, files.path()), 124);
+        let advice =
+            "With a TTL of 3s, an outage or a pause of 1.5s can end the command. A longer --ttl";
+        assert!(printed.contains(advice), "{printed}");
+    }
 }

@@ -40,6 +40,7 @@ use futures_util::future::join_all;
 use maximum::Maximum;
 use rustix::process::Signal;
 use signals::Signals;
+use supervisor::LeaseTimes;
 use terminal::Terminal;
 
 use crate::output::console;
@@ -70,7 +71,8 @@ have failed. The ticket stays valid if the command is missing or not executable,
 fails.
 
 If the lease cannot be renewed, the command gets SIGTERM (--grace before the lease ends) and then SIGKILL, \
-before another holder can acquire the resource. If the lease was revoked, it gets SIGKILL immediately.
+before another holder can acquire the resource. If the lease was revoked, it gets SIGKILL immediately. With \
+the default TTL, an outage of 15s can end the command, so give a long job a longer --ttl, such as 5m.
 
 A command that hangs or is suspended keeps the lock, because fencepost goes on renewing it. Use --at-most to set \
 a time limit. The command gets SIGTERM shortly before the limit (see --grace) and SIGKILL at the limit, and \
@@ -96,7 +98,7 @@ Exit codes: that of the command, or 128 + the signal that ended it. fencepost it
 
 Examples:
   fencepost hold nightly-report -- ./run-report
-  fencepost hold nightly-report --wait 10m -- ./run-report --fast
+  fencepost hold nightly-report --ttl 5m --wait 10m -- ./run-report --fast
   fencepost hold nightly-report --at-least 5m --at-most 2h --conflict-exit-code 0 -- ./run-report   # from cron
   fencepost hold accounts/3 accounts/7 --wait 1m -- ./transfer
   fencepost hold encoders --slots 3 --wait 1h -- ./encode film.mkv
@@ -276,7 +278,10 @@ async fn hold(
     terminal: Option<Terminal>,
     signals: &mut Signals,
 ) -> Result<exit::CommandResult, Failure> {
-    let grace = grace(&args)?;
+    let times = LeaseTimes {
+        ttl: args.lease().as_duration(),
+        grace: grace(&args)?,
+    };
     check_combinations(&args)?;
     if args.resume.is_some()
         && let Err(failure) = runnable::check(&args.command[0])
@@ -309,7 +314,7 @@ async fn hold(
     let maximum = Maximum::new(held_since, args.at_most);
     let command = &args.command;
     let command_result =
-        supervisor::run(command, client, &locks, grace, maximum, terminal, signals).await;
+        supervisor::run(command, client, &locks, times, maximum, terminal, signals).await;
     // If the command cannot be run here, another machine can try it immediately.
     let cannot_run = [exit::COMMAND_NOT_RUNNABLE, exit::COMMAND_NOT_FOUND];
     let has_run =

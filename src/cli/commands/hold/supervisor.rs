@@ -1,11 +1,11 @@
 //! Supervises the running command: its lease, its signals and its end.
 
 use std::{
-    ffi::OsString, io, os::unix::process::ExitStatusExt as _, pin::Pin, process::ExitStatus,
-    time::Duration,
+    ffi::OsString, fmt::Display, io, os::unix::process::ExitStatusExt as _, pin::Pin,
+    process::ExitStatus, time::Duration,
 };
 
-use fencepost::{BootClock, BootInstant, Client, Clock as _, HeldLock};
+use fencepost::{BootClock, BootInstant, Client, Clock as _, HeldLock, LossReason};
 use rustix::process::{Pid, Signal};
 use tokio::signal::unix::{self, SignalKind, signal};
 
@@ -27,14 +27,42 @@ use crate::text::shell::quote;
 /// by then.
 const WATCHDOG_MARGIN: Duration = Duration::from_millis(50);
 
+#[derive(Clone, Copy)]
+pub(super) struct LeaseTimes {
+    pub(super) ttl: Duration,
+    /// The time between SIGTERM and the end of the lease.
+    pub(super) grace: Duration,
+}
+
+impl LeaseTimes {
+    /// An outage can begin just before a renewal, which is due after a third of the TTL.
+    fn advice(self) -> String {
+        let ttl = duration::human(self.ttl);
+        let outage = duration::human((self.ttl * 2 / 3).saturating_sub(self.grace));
+        format!(
+            "With a TTL of {ttl}, an outage or a pause of {outage} can end the command. A longer --ttl outlasts it, but \
+             also blocks the lock for longer after a crash."
+        )
+    }
+}
+
 /// How the command ended.
 enum CommandEnd {
     /// It exited, or a signal of another process ended it.
     Exited(ExitStatus),
-    /// It was terminated, because a lease could not be renewed or the maximum was near, as this text explains.
-    Terminated(String),
-    /// It was killed, because the lease was lost for this reason.
-    Killed(String),
+    /// It was terminated, because a lease could not be renewed or the maximum was near.
+    Terminated(Failure),
+    /// It was killed, because the lease was lost.
+    Killed(Failure),
+}
+
+fn terminated(reason: impl Display) -> Failure {
+    let message = format!("the command was terminated, because {reason}");
+    Failure::new(LEASE_LOST, message)
+}
+
+fn killed(reason: impl Display) -> Failure {
+    Failure::new(LEASE_LOST, format!("the command was killed: {reason}"))
 }
 
 /// Runs the command and returns its result.
@@ -44,13 +72,13 @@ pub(super) async fn run(
     command: &[OsString],
     client: &Client,
     locks: &Locks,
-    grace: Duration,
+    times: LeaseTimes,
     maximum: Maximum,
     terminal: Option<Terminal>,
     signals: &mut Signals,
 ) -> Result<exit::CommandResult, Failure> {
     let supervisor =
-        Supervisor::start(command, client, locks, grace, maximum, terminal, signals).await;
+        Supervisor::start(command, client, locks, times, maximum, terminal, signals).await;
     let mut supervisor = match supervisor {
         Ok(supervisor) => supervisor,
         Err(error) => return Ok(Err(cannot_run(&error))),
@@ -71,14 +99,7 @@ pub(super) async fn run(
     }
     Ok(match end {
         Ok(CommandEnd::Exited(status)) => exit_status(status),
-        Ok(CommandEnd::Terminated(reason)) => Err(Failure::new(
-            LEASE_LOST,
-            format_args!("the command was terminated, because {reason}"),
-        )),
-        Ok(CommandEnd::Killed(reason)) => Err(Failure::new(
-            LEASE_LOST,
-            format_args!("the command was killed: {reason}"),
-        )),
+        Ok(CommandEnd::Terminated(failure) | CommandEnd::Killed(failure)) => Err(failure),
         Err(error) => Err(cannot_run(&error)),
     })
 }
@@ -117,7 +138,7 @@ fn exit_status(status: ExitStatus) -> exit::CommandResult {
 struct Supervisor<'a> {
     processes: CommandProcesses,
     locks: &'a Locks,
-    grace: Duration,
+    times: LeaseTimes,
     maximum: Maximum,
     watchdog: Watchdog,
     signals: &'a mut Signals,
@@ -136,7 +157,7 @@ impl<'a> Supervisor<'a> {
         command: &[OsString],
         client: &Client,
         locks: &'a Locks,
-        grace: Duration,
+        times: LeaseTimes,
         maximum: Maximum,
         terminal: Option<Terminal>,
         signals: &'a mut Signals,
@@ -165,7 +186,7 @@ impl<'a> Supervisor<'a> {
         Ok(Self {
             processes,
             locks,
-            grace,
+            times,
             maximum,
             watchdog,
             signals,
@@ -178,11 +199,11 @@ impl<'a> Supervisor<'a> {
     async fn wait(&mut self) -> io::Result<CommandEnd> {
         let locks = self.locks;
         let mut lost = std::pin::pin!(locks.lost());
-        let mut running_out = std::pin::pin!(locks.running_out(self.grace));
+        let mut running_out = std::pin::pin!(locks.running_out(self.times.grace));
         // `is_terminating` ends when the leases are renewed after all.
         let (mut is_terminating, mut termination_reason) = (false, None);
         let mut known_until = None;
-        let mut near_maximum = BootClock.sleep_until(self.maximum.end.minus(self.grace));
+        let mut near_maximum = BootClock.sleep_until(self.maximum.end.minus(self.times.grace));
         let mut is_near_maximum = false;
         let stop_warning = StopWarning::start(self.processes.group, locks.names());
         loop {
@@ -191,11 +212,14 @@ impl<'a> Supervisor<'a> {
                 biased;
                 lost = &mut lost => {
                     self.processes.kill().await;
-                    return Ok(CommandEnd::Killed(lost.to_string()));
+                    return Ok(CommandEnd::Killed(match lost.reason() {
+                        LossReason::NotRenewed => killed(lost).hint(self.times.advice()),
+                        _ => killed(lost),
+                    }));
                 }
                 end = &mut self.grant_end => {
                     self.processes.kill().await;
-                    return Ok(CommandEnd::Killed(end.to_string()));
+                    return Ok(CommandEnd::Killed(killed(end)));
                 }
                 ended = self.processes.wait() => {
                     let status = ended?;
@@ -204,8 +228,10 @@ impl<'a> Supervisor<'a> {
                         return Ok(self.kill_at_maximum().await);
                     }
                     return Ok(match termination_reason {
-                        _ if is_near_maximum => CommandEnd::Terminated(self.maximum.reason(&locks.names())),
-                        Some(reason) if is_terminating || !status.success() => CommandEnd::Terminated(reason),
+                        _ if is_near_maximum => CommandEnd::Terminated(terminated(self.maximum.reason(&locks.names()))),
+                        Some(reason) if is_terminating || !status.success() => {
+                            CommandEnd::Terminated(terminated(reason).hint(self.times.advice()))
+                        }
                         _ => CommandEnd::Exited(status),
                     });
                 }
@@ -223,9 +249,9 @@ impl<'a> Supervisor<'a> {
                     known_until = safe_until;
                     if let Some(safe_until) = safe_until {
                         self.extend_deadline(safe_until).await;
-                        if is_terminating && locks.first_to_end().remaining() > self.grace {
+                        if is_terminating && locks.first_to_end().remaining() > self.times.grace {
                             is_terminating = false;
-                            running_out.set(locks.running_out(self.grace));
+                            running_out.set(locks.running_out(self.times.grace));
                         }
                     }
                 }
@@ -265,7 +291,7 @@ impl<'a> Supervisor<'a> {
 
     async fn kill_at_maximum(&mut self) -> CommandEnd {
         self.processes.kill().await;
-        CommandEnd::Killed(self.maximum.reason(&self.locks.names()))
+        CommandEnd::Killed(killed(self.maximum.reason(&self.locks.names())))
     }
 
     /// Asks the command to end, because the lease of `lock` runs out. Returns the reason, for the last message.
@@ -302,7 +328,7 @@ impl<'a> Supervisor<'a> {
             if let Some(job_control) = &mut self.job_control {
                 job_control.end_relay(self.signals).await;
             }
-            self.processes.terminate_remaining(self.grace).await;
+            self.processes.terminate_remaining(self.times.grace).await;
         };
         tokio::select! {
             biased;
