@@ -101,10 +101,22 @@ impl Driver {
     }
 
     /// Waits for the notification of a loss, and requires that the check and the release report it too.
-    pub(super) async fn release_lost(&self, id: &str) {
+    /// Returns the notification.
+    pub(super) async fn release_lost(&self, id: &str) -> Value {
         self.wait_for_loss(id).await;
-        assert_eq!(self.release(id).await["lost"], true, "{id}");
+        let released = self.release(id).await;
+        assert_eq!(released["lost"], true, "{id}");
         assert_eq!(self.losses(id), 1, "notifications for {id}");
+        let lost = self.notifications(id, "lost").remove(0);
+        assert!(lost["reason"].is_string(), "{lost}");
+        lost
+    }
+
+    pub(super) async fn remaining(&self, id: &str) -> Duration {
+        self.send("check", id);
+        let checked = self.expect(id, "checked").await;
+        let remaining = checked["remaining_ms"].as_u64();
+        Duration::from_millis(remaining.unwrap_or_else(|| panic!("no remaining time: {checked}")))
     }
 
     pub(super) async fn wait_for_loss(&self, id: &str) {

@@ -76,11 +76,12 @@ impl Driver {
         written.expect("the driver reads its input");
     }
 
-    /// Waits for the next event of `id`. Leaves out `lost`, which may come at any time: see [`Self::losses`].
+    /// Waits for the next event of `id`. Leaves out notifications, which may come at any time: see [`Self::notifications`].
     pub(super) async fn next(&self, id: &str) -> Value {
         let what = format!("the driver prints an event for {id}");
-        self.take(&what, |event| event["id"] == id && event["event"] != "lost")
-            .await
+        let is_notification = |name: &Value| name == "lost" || name == "running_out";
+        let matches = |event: &Value| event["id"] == id && !is_notification(&event["event"]);
+        self.take(&what, matches).await
     }
 
     /// Like [`Self::next`], and requires that the event has this name.
@@ -101,16 +102,15 @@ impl Driver {
             .unwrap_or_else(|| panic!("the driver has exited"))
     }
 
-    /// The number of `lost` events of `id` so far.
+    /// The events `lost` or `running_out` of `id` so far.
+    pub(super) fn notifications(&self, id: &str, name: &str) -> Vec<Value> {
+        let matches = |event: &&Value| event["id"] == id && event["event"] == name;
+        let unread = &self.output.lock().unwrap().unread;
+        unread.iter().filter(matches).cloned().collect()
+    }
+
     pub(super) fn losses(&self, id: &str) -> usize {
-        let is_loss = |event: &&Value| event["id"] == id && event["event"] == "lost";
-        self.output
-            .lock()
-            .unwrap()
-            .unread
-            .iter()
-            .filter(is_loss)
-            .count()
+        self.notifications(id, "lost").len()
     }
 
     /// What the listener has heard so far.

@@ -12,6 +12,7 @@ use super::{
     commands::{LONG, unique},
     fixture::{Fixture, POLL_PAUSE},
     language::Language,
+    time_to_stop::{NOTICE, TTL},
     trials::meets_deadline,
 };
 
@@ -35,6 +36,9 @@ pub(super) async fn failed_nodes(language: Language) {
         a_waiter_and_a_holder_survive(&mut fixture, fault).await;
     }
     a_grant_of_a_frozen_leader_is_claimed(&mut fixture).await;
+    for fault in [FrozenLeader, KilledLeader] {
+        a_failover_gives_no_notice(&mut fixture, fault).await;
+    }
 }
 
 async fn calls_follow_the_leader(
@@ -101,6 +105,30 @@ async fn a_grant_of_a_frozen_leader_is_claimed(fixture: &mut Fixture) {
         fixture.expect_claimed(&awaited).await;
         repair(fixture, fault).await;
         fixture.kept_position(&awaited)
+    })
+    .await;
+}
+
+/// The leader fails at the worst time, just before a renewal.
+async fn a_failover_gives_no_notice(fixture: &mut Fixture, fault: Fault) {
+    meets_deadline(&format!("no notice at a {fault:?}"), async || {
+        let (resource, leader) = (
+            unique("unnoticed"),
+            fixture.cluster.wait_until_ready().await,
+        );
+        fixture.driver.hold(&resource, TTL).await;
+        fixture.driver.ask_for_notice(&resource, NOTICE).await;
+        sleep(TTL * 3 / 10).await;
+        inject(fixture, fault, leader);
+        // Until shortly after the time of the notice.
+        sleep(TTL * 8 / 10 - NOTICE).await;
+        let notices = fixture.driver.notices(&resource);
+        fixture.driver.release(&resource).await;
+        repair(fixture, fault).await;
+        match notices {
+            0 => Ok(()),
+            _ => Err("the holder was told to stop".into()),
+        }
     })
     .await;
 }

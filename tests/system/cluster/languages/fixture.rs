@@ -169,6 +169,8 @@ pub(super) trait Backend: Sized {
     async fn occupy(fixture: &Fixture<Self>, resource: &str) -> u64;
     async fn vacate(fixture: &Fixture<Self>, resource: &str);
     async fn revoke(fixture: &Fixture<Self>, resource: &str);
+    /// Acquires the resource under the name of its holder.
+    async fn supersede(fixture: &Fixture<Self>, resource: &str);
     /// The events of a resource, if there is an audit log.
     fn audit(fixture: &Fixture<Self>, resource: &str) -> Option<Vec<AuditEvent>>;
 }
@@ -208,6 +210,17 @@ impl Backend for Cluster {
         fixture.call("a revocation", revoke).await;
     }
 
+    async fn supersede(fixture: &Fixture, resource: &str) {
+        let request = AcquireRequest {
+            resource: resource.into(),
+            holder: fixture.wait_for_grant(resource).await.holder,
+            ttl_ms: 600_000,
+            ..AcquireRequest::default()
+        };
+        let acquire = async |node: &NodeClient| node.acquire(request.clone()).await.ok();
+        fixture.call("a take-over", acquire).await;
+    }
+
     fn audit(fixture: &Fixture, resource: &str) -> Option<Vec<AuditEvent>> {
         Some(fixture.events(resource))
     }
@@ -234,6 +247,10 @@ impl<B: Backend> Fixture<B> {
 
     pub(super) async fn revoke(&self, resource: &str) {
         B::revoke(self, resource).await;
+    }
+
+    pub(super) async fn supersede(&self, resource: &str) {
+        B::supersede(self, resource).await;
     }
 
     async fn wait_for<T>(

@@ -82,6 +82,19 @@ impl Language {
         self.name != RUST.name
     }
 
+    /// Whether the client refuses a notice that a healthy lease would always give.
+    pub(super) fn limits_notices(self) -> bool {
+        self.name != RUST.name
+    }
+
+    /// Rust has no `close`: a program drops its locks.
+    pub(super) fn reason_after_closing(self) -> &'static str {
+        match self.name == RUST.name {
+            true => "released",
+            false => "closed",
+        }
+    }
+
     /// Whether the client stays behind a proxy without a setting. Each release of Rust has called the advertised leader.
     pub(super) fn detects_proxies(self) -> bool {
         self.name != RUST.name

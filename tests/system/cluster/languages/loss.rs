@@ -1,14 +1,18 @@
-//! A holder learns that it has lost its lock.
+//! A holder learns that it has lost its lock, and why.
 
 use std::time::{Duration, Instant};
 
+use fencepost_proto::v1::{ReleaseRequest, RenewItem};
 use fencepost_testing::proxy::{Direction, Proxy};
+use futures_util::future::join_all;
+use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    commands::{NO_WAIT, unique},
-    fixture::Fixture,
+    commands::{KEEP, LONG, NO_WAIT, unique},
+    fixture::{Backend, Fixture},
     language::Language,
+    scheduled,
     trials::{Trial, meets_deadline},
 };
 
@@ -16,25 +20,107 @@ const SHORT_TTL: Duration = Duration::from_secs(2);
 
 pub(super) async fn lost_locks(language: Language) {
     let (fixture, proxy) = Fixture::with_proxy(language).await;
-    the_next_renewal_reports_a_revocation(&fixture).await;
+    let reasons = ["revoked", "superseded", "released", "expired"];
+    join_all(reasons.map(|reason| the_next_renewal_reports(&fixture, reason))).await;
+    the_release_reports_an_eviction(&fixture).await;
+    the_release_reports_no_expiry(&fixture).await;
     a_stopped_process_loses_its_lock_and_waits_again(&fixture).await;
     the_loss_precedes_the_next_grant(&fixture, &proxy).await;
     delayed_responses_extend_no_lease(&fixture, &proxy).await;
 }
 
-async fn the_next_renewal_reports_a_revocation(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn the_next_renewal_reports(fixture @ Fixture { driver, .. }: &Fixture, reason: &str) {
     let ttl = Duration::from_secs(3);
-    meets_deadline("a revocation", async || {
-        let (resource, started) = (unique("revoked"), Instant::now());
+    meets_deadline(reason, async || {
+        let (resource, started) = (unique(reason), Instant::now());
         driver.hold(&resource, ttl).await;
-        fixture.revoke(&resource).await;
-        driver.release_lost(&resource).await;
-        match started.elapsed() < ttl * 9 / 10 {
+        match reason {
+            "revoked" => fixture.revoke(&resource).await,
+            "superseded" => fixture.supersede(&resource).await,
+            "released" => release_for_the_holder(fixture, &resource).await,
+            _ => expire(fixture, &resource).await,
+        }
+        let lost = driver.release_lost(&resource).await;
+        if started.elapsed() >= ttl * 9 / 10 {
+            return Err("the holder noticed it only at its deadline".into());
+        }
+        match lost["reason"] == reason {
             true => Ok(()),
-            false => Err("the holder noticed it only at its deadline".into()),
+            false => Err(lost.to_string()),
         }
     })
     .await;
+}
+
+async fn release_for_the_holder(fixture: &Fixture, resource: &str) {
+    let grant = fixture.wait_for_grant(resource).await;
+    let request = ReleaseRequest {
+        resource: grant.resource,
+        holder: grant.holder,
+        token: grant.token.unwrap().value,
+    };
+    fixture
+        .call("a release", async |node| {
+            node.release(request.clone()).await.ok()
+        })
+        .await;
+}
+
+/// Shortens the lease without its holder's knowledge, and waits for its end.
+async fn expire(fixture: &Fixture, resource: &str) {
+    let grant = fixture.wait_for_grant(resource).await;
+    let item = RenewItem {
+        resource: grant.resource,
+        holder: grant.holder,
+        token: grant.token.unwrap().value,
+        ttl_ms: 100,
+    };
+    fixture
+        .call("a renewal", async |node| {
+            node.renew(item.clone()).await.ok()
+        })
+        .await;
+    fixture.wait_until_free(resource).await;
+}
+
+/// No renewal is due, so only the end of the hold can tell the job that it was not alone.
+pub(super) async fn the_release_reports_an_eviction(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+) {
+    for op in ["hold", "hold_slot", "hold_all"] {
+        for minimum in [Value::Null, json!(600_000)] {
+            for reason in ["revoked", "superseded"] {
+                let fields = json!({"at_least_ms": minimum});
+                let (id, resources) = scheduled::hold(driver, op, fields).await;
+                let resource = resources.last().unwrap();
+                match reason {
+                    "revoked" => fixture.revoke(resource).await,
+                    _ => fixture.supersede(resource).await,
+                }
+                let released = driver.release(&id).await;
+                let case = format!("{op} with the minimum {minimum}: {released}");
+                assert_eq!(released["lost"], true, "{case}");
+                assert_eq!(released["reason"], reason, "{case}");
+            }
+        }
+    }
+    let resource = unique("passed-on");
+    driver.hold(&resource, LONG).await;
+    driver.detach(&resource, KEEP).await;
+    fixture.supersede(&resource).await;
+    driver.end_detached(&resource).await;
+}
+
+/// A lease may expire after the work, while its release is on the way.
+async fn the_release_reports_no_expiry(fixture @ Fixture { driver, .. }: &Fixture) {
+    driver.hold("late release", LONG).await;
+    expire(fixture, "late release").await;
+    driver.release_held("late release").await;
+}
+
+fn names_a_stall(lost: &Value) -> bool {
+    let message = lost["message"].as_str().unwrap();
+    message.contains("this process was stalled for ")
 }
 
 async fn a_stopped_process_loses_its_lock_and_waits_again(
@@ -53,7 +139,9 @@ async fn a_stopped_process_loses_its_lock_and_waits_again(
     driver.send("check", "stopped");
     driver.process.resume();
     assert_eq!(driver.expect("stopped", "checked").await["ok"], false);
-    driver.release_lost("stopped").await;
+    let lost = driver.release_lost("stopped").await;
+    assert_eq!(lost["reason"], "not_renewed", "{lost}");
+    assert!(names_a_stall(&lost), "{lost}");
     assert_eq!(fixture.wait_for_token("stopped").await, successor);
     fixture.expect_claimed(&awaited).await;
 }
@@ -68,8 +156,12 @@ async fn the_loss_precedes_the_next_grant(
         proxy.pause();
         let trial = is_lost_at_the_next_grant(fixture, &resource).await;
         proxy.resume();
-        driver.release_lost(&resource).await;
-        trial
+        let lost = driver.release_lost(&resource).await;
+        assert_eq!(lost["reason"], "not_renewed", "{lost}");
+        match names_a_stall(&lost) {
+            true => Err(format!("the holder blames itself: {lost}")),
+            false => trial,
+        }
     })
     .await;
 }
@@ -111,6 +203,30 @@ pub(super) async fn delayed_responses_extend_no_lease(
         first.and(second)
     })
     .await;
+    a_delayed_claim_extends_no_lease(fixture, proxy).await;
+}
+
+/// A claim must succeed within 500 ms, which is too little delay to race against the next grant. But a lease that counts
+/// from its request has always lost a round trip.
+pub(super) async fn a_delayed_claim_extends_no_lease(
+    fixture @ Fixture { driver, .. }: &Fixture,
+    proxy: &Proxy,
+) {
+    let (ttl, one_way) = (Duration::from_secs(6), Duration::from_millis(175));
+    let resource = unique("claimed");
+    fixture.occupy(&resource).await;
+    driver.request(&resource, ttl, LONG);
+    fixture.wait_for_waiters(&resource, 1).await;
+    proxy.set_delay(one_way);
+    fixture.vacate(&resource).await;
+    driver.expect(&resource, "held").await;
+    let remaining = driver.remaining(&resource).await;
+    proxy.set_delay(Duration::ZERO);
+    driver.release(&resource).await;
+    assert!(
+        remaining <= ttl - 2 * one_way,
+        "the claimed lease counts from the response: {remaining:?} are left"
+    );
 }
 
 /// A stalled process sends its notification late. Its check reads the clock, and has no such excuse.

@@ -1,6 +1,6 @@
 //! The steps that need no network, against the `MemoryCluster` of a package.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use fencepost_proto::v1::{Grant, InspectResponse, Token};
 use fencepost_testing::{fake::unused_address, history::audit::AuditEvent};
@@ -12,7 +12,7 @@ use super::{
     fixture::{Backend, Fixture},
     following,
     language::{Language, start_warm},
-    scheduled, several, slots, tickets, timeouts,
+    loss, scheduled, several, slots, tickets, time_to_stop, timeouts,
     trials::meets_deadline,
 };
 
@@ -27,6 +27,9 @@ pub(super) async fn in_memory(language: Language) {
         failed: BTreeSet::new(),
     };
     a_revocation_is_a_loss_immediately(fixture).await;
+    loss::the_release_reports_an_eviction(fixture).await;
+    time_to_stop::without_a_network(fixture).await;
+    time_to_stop::with_a_maximum(&fixture.driver).await;
     basics::without_a_network(fixture).await;
     several::without_a_network(fixture).await;
     slots::without_a_network(fixture).await;
@@ -53,7 +56,11 @@ pub(super) async fn outage_in_memory(language: Language) {
     })
     .await;
 
+    driver.hold("outlasted", Duration::from_secs(2)).await;
     switch("stop_cluster").await;
+    driver.wait_for_loss("outlasted").await;
+    let lost = &driver.notifications("outlasted", "lost")[0];
+    assert_eq!(lost["reason"], "not_renewed", "{lost}");
     driver.elect_as("candidate", "leaderless");
     let event = driver.hear("not_acquired", "leaderless").await;
     assert_eq!(event["reason"], "unavailable", "{event}");
@@ -67,7 +74,7 @@ async fn a_revocation_is_a_loss_immediately(fixture @ Fixture { driver, .. }: &F
     assert!(!driver.check("revoked").await);
     let second = fixture.occupy("revoked").await;
     assert!(first < second && second < REAL_TOKEN_MIN);
-    driver.release_lost("revoked").await;
+    assert_eq!(driver.release_lost("revoked").await["reason"], "revoked");
     assert_eq!(fixture.wait_for_token("revoked").await, second);
 }
 
@@ -114,6 +121,10 @@ impl Backend for Memory {
 
     async fn revoke(fixture: &Fixture<Self>, resource: &str) {
         fixture.command("revoke", resource, "revoked").await;
+    }
+
+    async fn supersede(fixture: &Fixture<Self>, resource: &str) {
+        fixture.command("supersede", resource, "occupied").await;
     }
 
     fn audit(_: &Fixture<Self>, _: &str) -> Option<Vec<AuditEvent>> {

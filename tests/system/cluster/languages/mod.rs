@@ -59,6 +59,7 @@ mod streams;
 mod throttling;
 mod ticket_faults;
 mod tickets;
+mod time_to_stop;
 mod timeouts;
 mod trials;
 mod wrong;
@@ -84,7 +85,8 @@ macro_rules! long_cases {
             endpoints::one_endpoint, endpoints::two_clusters, routing::routing,
             slow_node::slow_node, recall::recalled_waiter,
             failover::failed_nodes, failover::many_leases_on_five_nodes,
-            loss::lost_locks, network::bad_network, outage::all_nodes_down, security::tls_and_access,
+            loss::lost_locks, time_to_stop::time_to_stop,
+            network::bad_network, outage::all_nodes_down, security::tls_and_access,
             several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores,
             several_calls::calls_for_several, slot_calls::calls_for_slots,
             events::events, scheduled::scheduled_jobs, throttling::throttling,
@@ -151,7 +153,7 @@ mod python_async {
         cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host, memory::in_memory, memory::outage_in_memory,
         tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
         several_calls::calls_for_several, slot_calls::calls_for_slots,
-        slow_node::slow_node, recall::recalled_waiter,
+        slow_node::slow_node, recall::recalled_waiter, time_to_stop::time_to_stop,
         outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access
     }
 }

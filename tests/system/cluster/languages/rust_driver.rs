@@ -15,11 +15,13 @@ use std::{
 
 use fencepost::{
     Client, DetachError, Error, ErrorKind, Event, HeldLock, Hold, HoldAll, HoldError, HoldSlot,
-    NotAcquiredReason, Options, Resume, ResumeError, grant::Ttl, resource::ResourceName,
+    LockLost, LossReason, NotAcquiredReason, Options, ReleaseOutcome, Resume, ResumeError,
+    grant::{EndedHow, Ttl},
+    resource::ResourceName,
 };
 use futures_util::{
     StreamExt as _, TryStreamExt as _,
-    future::try_join_all,
+    future::{select_all, try_join_all},
     stream::{self, FuturesUnordered},
 };
 use serde::Deserialize;
@@ -49,6 +51,7 @@ struct Command {
     owner: Option<String>,
     ticket: String,
     keep_ms: u64,
+    notice_ms: u64,
     duration_ms: u64,
     count: u32,
     holders: u32,
@@ -145,26 +148,31 @@ async fn execute(client: Client, command: Command, ops: UnboundedReceiver<Comman
 
 /// Returns the last event of the hold.
 async fn hold(client: &Client, command: &Command, mut ops: UnboundedReceiver<Command>) -> Outcome {
-    let (cancelled, lost) = (json!({"event": "cancelled"}), json!({"event": "lost"}));
+    let cancelled = json!({"event": "cancelled"});
     let mut locks = tokio::select! {
         locks = acquire(client, command) => locks?,
         op = ops.recv() => return op.map(|_| cancelled).ok_or_else(closed),
     };
     let mut losses: FuturesUnordered<_> = locks.iter().map(HeldLock::lost).collect();
-    let mut has_ended = false;
+    let (mut notices, mut has_ended) = (FuturesUnordered::new(), false);
     loop {
         let op = tokio::select! {
             op = ops.recv() => op,
-            Some(_) = losses.next() => {
-                print(&command.id, lost.clone());
+            Some(_) = notices.next() => {
+                print(&command.id, json!({"event": "running_out"}));
+                continue;
+            }
+            Some(loss) = losses.next() => {
+                print(&command.id, lost(&loss));
                 if command.op == "hold_all" {
                     losses.clear();
                 }
                 continue;
             }
         };
-        let ok = locks.iter().all(|lock| lock.check().is_ok());
-        let keep_ms = op.as_ref().map_or(0, |op| op.keep_ms);
+        let loss = locks.iter().find_map(|lock| lock.check().err());
+        let ok = loss.is_none();
+        let (keep_ms, notice_ms) = op.as_ref().map_or((0, 0), |op| (op.keep_ms, op.notice_ms));
         match op.as_ref().map(|op| op.op.as_str()) {
             Some("detach") => {
                 let (Ok(event) | Err(event)) = detach(&mut locks[0], keep_ms).await;
@@ -175,22 +183,58 @@ async fn hold(client: &Client, command: &Command, mut ops: UnboundedReceiver<Com
                 }
                 print(&command.id, event);
             }
-            Some("check") => print(&command.id, json!({"event": "checked", "ok": ok})),
+            Some("check") => {
+                let remaining = locks.iter().map(|lock| lock.remaining().as_millis()).min();
+                let checked = json!({"event": "checked", "ok": ok, "remaining_ms": remaining});
+                print(&command.id, checked);
+            }
+            Some("running_out") => {
+                let notice = Duration::from_millis(notice_ms);
+                let each = locks.iter().map(|lock| Box::pin(lock.running_out(notice)));
+                notices.push(select_all(each));
+                print(&command.id, json!({"event": "watching"}));
+            }
             Some("release") => {
                 // A release that has failed continues in the background.
-                let _ = try_join_all(locks.into_iter().map(HeldLock::release)).await;
-                return Ok(json!({"event": "released", "lost": !ok && !has_ended}));
+                let outcomes = try_join_all(locks.into_iter().map(HeldLock::release)).await;
+                let evicted = outcomes.unwrap_or_default().into_iter().find_map(eviction);
+                let reason = loss.as_ref().map(reason).or(evicted).filter(|_| !has_ended);
+                return Ok(
+                    json!({"event": "released", "lost": reason.is_some(), "reason": reason}),
+                );
             }
             Some("cancel") => return Ok(cancelled),
             Some(op) => panic!("unknown op {op}"),
             None if has_ended => return Ok(json!({"event": "released", "lost": false})),
             None => {
                 drop(locks);
-                losses.next().await;
-                return Ok(lost);
+                let loss = losses.next().await.or(loss);
+                return Ok(lost(&loss.expect("a dropped lock is lost")));
             }
         }
     }
+}
+
+fn lost(loss: &LockLost) -> Value {
+    json!({"event": "lost", "reason": reason(loss), "message": loss.to_string()})
+}
+
+fn reason(loss: &LockLost) -> &'static str {
+    match loss.reason() {
+        LossReason::NotRenewed => "not_renewed",
+        LossReason::Ended(how) => how.as_str(),
+        LossReason::Unknown => "unknown",
+        LossReason::Released => "released",
+        _ => "failed",
+    }
+}
+
+/// The library leaves this judgement to the program.
+fn eviction(outcome: ReleaseOutcome) -> Option<&'static str> {
+    let ReleaseOutcome::Ended(ended) = outcome else {
+        return None;
+    };
+    matches!(ended.how, EndedHow::Revoked | EndedHow::Superseded).then(|| ended.how.as_str())
 }
 
 async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {

@@ -28,7 +28,7 @@ pub(super) async fn scheduled_jobs(language: Language) {
         );
     }
     the_lease_covers_the_minimum_from_the_start(fixture).await;
-    closing_keeps_the_minimum(fixture).await;
+    closing_keeps_the_minimum(fixture, language).await;
 }
 
 pub(super) async fn minimum(fixture: &Fixture<impl Backend>) {
@@ -54,7 +54,7 @@ pub(super) async fn maximum(fixture @ Fixture { driver, .. }: &Fixture<impl Back
 
 /// Starts a hold of any kind with these further fields, of which `null` omits one. Returns its id, and the resources
 /// that it locks.
-fn request(driver: &Driver, op: &str, mut fields: Value) -> (String, Vec<String>) {
+pub(super) fn request(driver: &Driver, op: &str, mut fields: Value) -> (String, Vec<String>) {
     let id = unique("job");
     let resources = match op {
         "hold_slot" => vec![format!("{id}/slots/0")],
@@ -74,7 +74,7 @@ fn request(driver: &Driver, op: &str, mut fields: Value) -> (String, Vec<String>
     (id, resources)
 }
 
-async fn hold(driver: &Driver, op: &str, fields: Value) -> (String, Vec<String>) {
+pub(super) async fn hold(driver: &Driver, op: &str, fields: Value) -> (String, Vec<String>) {
     let (id, resources) = request(driver, op, fields);
     let event = if op == "hold_all" { "held_all" } else { "held" };
     driver.expect(&id, event).await;
@@ -145,7 +145,7 @@ async fn a_hung_job_is_notified_and_then_loses_its_lock(
             assert!(elapsed >= limit, "it lost its lock after {elapsed:?}");
             assert!(!driver.check(&id).await, "{id} passes its check");
             fixture.wait_until_free(resources.last().unwrap()).await;
-            driver.release_lost(&id).await;
+            assert_eq!(driver.release_lost(&id).await["reason"], "maximum_hold");
             match losses {
                 0 => Err("it was notified only after the release".into()),
                 _ => Ok(()),
@@ -155,7 +155,7 @@ async fn a_hung_job_is_notified_and_then_loses_its_lock(
     }
 }
 
-fn move_maximum(driver: &Driver, id: &str, at_most_ms: u64) {
+pub(super) fn move_maximum(driver: &Driver, id: &str, at_most_ms: u64) {
     driver.send_with("move_at_most", id, json!({"at_most_ms": at_most_ms}));
 }
 
@@ -267,11 +267,13 @@ async fn the_lease_covers_the_minimum_from_the_start(fixture @ Fixture { driver,
     assert_eq!(fixture.wait_for_grant(&id).await.ttl_ms, HOUR_MS);
 }
 
-async fn closing_keeps_the_minimum(fixture @ Fixture { driver, .. }: &Fixture) {
+async fn closing_keeps_the_minimum(fixture @ Fixture { driver, .. }: &Fixture, language: Language) {
     let (id, _) = hold(driver, "hold", json!({"at_least_ms": HOUR_MS})).await;
     driver.send("close", "close");
     driver.expect("close", "closed").await;
     driver.wait_for_loss(&id).await;
+    let lost = &driver.notifications(&id, "lost")[0];
+    assert_eq!(lost["reason"], language.reason_after_closing(), "{lost}");
     let grant = fixture.inspect(&id).await.grant;
     let rest = grant.expect("closing keeps the minimum hold").remaining_ms;
     assert!(rest > HOUR_MS * 9 / 10, "{rest} ms are left");

@@ -47,6 +47,16 @@ async fn a_grant_from_the_queue_counted_from_the_response_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_claim_counted_from_the_response_fails() {
+    let (fixture, proxy) =
+        Fixture::with_proxy(PYTHON.with_argument("--wrong=lease-from-response")).await;
+    assert_fails("counts from the response", async || {
+        loss::a_delayed_claim_extends_no_lease(&fixture, &proxy).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_waiter_without_a_probe_fails() {
     let mut fixture = Fixture::with_nodes(PYTHON.with_argument("--wrong=no-probe"), 3).await;
     assert_fails("lost its position (detached)", async || {
