@@ -22,8 +22,9 @@ spec:
             - name: report
               # An image with the job and the program `fencepost`.
               image: example.org/nightly-report:1
-              # `--at-most` ends a job that hangs. Make it longer than your job, and shorter than the wait.
-              command: [fencepost, hold, reports/nightly, --wait, 1h, --at-most, 50m, --, ./run-report]
+              # `--at-most` ends a job that hangs, so make it longer than your job. With this TTL, the job outlasts an outage
+              # of the cluster of three minutes. Keep the sum of both below the wait.
+              command: [fencepost, hold, reports/nightly, --ttl, 5m, --wait, 1h, --at-most, 50m, --, ./run-report]
               env:
                 - name: FENCEPOST_ENDPOINTS
                   value: fencepost-1.fencepost.locks.svc:7100,fencepost-2.fencepost.locks.svc:7100,fencepost-3.fencepost.locks.svc:7100

@@ -1,4 +1,4 @@
-//! The sample configurations in `deploy/` contain all settings with their defaults.
+//! The sample configurations in `deploy/` contain all settings with their defaults, and the times of the sample job fit together.
 
 use fencepost_server::config::settings::{SETTINGS, Setting};
 
@@ -38,4 +38,19 @@ fn samples_name_every_setting_with_its_default() {
         }
     }
     assert_none(&missing);
+}
+
+#[test]
+fn the_second_pod_of_the_cron_job_outwaits_the_first() {
+    let tree = Tree::read();
+    let words: Vec<_> = tree.text("deploy/cronjob.yaml").split(", ").collect();
+    let minutes = |option: &str| {
+        let position = words.iter().position(|word| *word == option);
+        let value = words[position.expect(option) + 1];
+        match value.strip_suffix('h') {
+            Some(hours) => 60 * hours.parse::<u32>().unwrap(),
+            None => value.strip_suffix('m').unwrap().parse().unwrap(),
+        }
+    };
+    assert!(minutes("--ttl") + minutes("--at-most") < minutes("--wait"));
 }
