@@ -4,15 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost::grant::Ttl;
-use fencepost::token::Token;
+use fencepost::sequencer::Sequencer;
 use fencepost::{
     Client, DetachError, Environment, Error, ErrorKind, EventKind, HoldError, LossReason, Options,
     ResumeError,
 };
+use fencepost_guards::{Rules, sql::GuardTable};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::EndedHow;
 use fencepost_testing::fake::{self, Action, FakeNode, unused_address};
 use fencepost_testing::waiting::wait_until;
+use sqlx::{Connection as _, Executor as _, Sqlite, SqliteConnection};
 use tokio::sync::Notify;
 use tonic::Status;
 
@@ -42,25 +44,47 @@ type TaskResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 async fn run_task(
     client: &Client,
     ticket: &mut String,
-    work: impl AsyncFnOnce(Token) -> TaskResult,
+    is_last_attempt: bool,
+    work: impl AsyncFnOnce(&Sequencer) -> TaskResult,
 ) -> TaskResult {
     let mut lock = match client.resume(ticket).await {
-        // A duplicate, or a worker has crashed. The hold fails while another worker has the lock.
-        Err(ResumeError::Refused(refusal)) => client.hold(&refusal.resource).await?,
+        // A duplicate, or a worker has crashed.
+        Err(ResumeError::Refused(refusal)) => {
+            let wait = Duration::from_secs(60);
+            client.hold(&refusal.resource).wait(wait).await?
+        }
         // After an outage, the retry gets the same ticket.
         result => result?,
     };
-    if let Err(error) = lock.while_held(work(lock.token())).await? {
+    let result = lock.while_held(work(lock.sequencer())).await?;
+    if result.is_err() && !is_last_attempt {
         // The old ticket is used up. A new one keeps the lock for the retry.
         *ticket = lock.detach(Ttl::from_ms(600_000)?).await?;
-        return Err(error);
+    } else {
+        lock.release().await?;
     }
-    lock.release().await?;
+    result
+}
+
+/// The README has the body of this function.
+async fn rebuild(
+    database: &mut SqliteConnection,
+    marks: &GuardTable<Sqlite>,
+    fence: &Sequencer,
+) -> TaskResult {
+    let mut transaction = database.begin().await?;
+    marks.fenced(&mut transaction, fence).await?.into_result()?;
+    let record = "INSERT INTO done_jobs VALUES ('job-42') ON CONFLICT DO NOTHING";
+    if transaction.execute(record).await?.rows_affected() == 1 {
+        let work = "UPDATE datasets SET version = version + 1 WHERE id = 7";
+        transaction.execute(work).await?;
+    }
+    transaction.commit().await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_task_keeps_its_lock_through_an_error_and_a_duplicate_does_not_succeed() -> TaskResult {
+async fn a_task_keeps_its_lock_through_an_error_and_a_duplicate_changes_nothing() -> TaskResult {
     let node = FakeNode::start(|call, before| match (call, before) {
         ("resume", 0) => Action::Fail(Failure::new(Reason::DiskFull, "the disk is full")),
         ("resume", 2 | 4) => Action::Ended(EndedHow::Superseded),
@@ -68,29 +92,49 @@ async fn a_task_keeps_its_lock_through_an_error_and_a_duplicate_does_not_succeed
         _ => Action::Answer,
     })
     .await;
+    let mut database = SqliteConnection::connect("sqlite::memory:").await?;
+    let schema = "CREATE TABLE done_jobs (id TEXT PRIMARY KEY); CREATE TABLE datasets AS SELECT 7 AS id, 0 AS version";
+    database.execute(schema).await?;
+    let rules = Rules::issued_by("test".parse()?);
+    let marks = GuardTable::create(&mut database, "fencing_marks", rules).await?;
     let client = Client::connect([&node.address], Options::default())?;
     let mut lock = client.hold(&"datasets/7".parse()?).owner("job-42").await?;
     let ticket = lock.detach(Ttl::from_ms(600_000)?).await?;
     let (mut retry, mut duplicate, mut runs) = (ticket.clone(), ticket.clone(), 0);
-    let mut work = async |_: Token| -> TaskResult {
-        runs += 1;
-        match runs {
-            1 => Err("the database is busy".into()),
-            _ => Ok(()),
-        }
+    let mut run = async |ticket: &mut String| {
+        let work = async |fence: &Sequencer| {
+            runs += 1;
+            match runs {
+                1 => Err("the database is busy".into()),
+                _ => rebuild(&mut database, &marks, fence).await,
+            }
+        };
+        run_task(&client, ticket, false, work).await
     };
-    let outage = run_task(&client, &mut retry, &mut work).await.unwrap_err();
+    let outage = run(&mut retry).await.unwrap_err();
     assert!(outage.downcast::<ResumeError>()?.is_temporary());
     assert_eq!(retry, ticket);
-    run_task(&client, &mut retry, &mut work).await.unwrap_err();
+    run(&mut retry).await.unwrap_err();
     assert_ne!(retry, ticket);
-    let busy = run_task(&client, &mut duplicate, &mut work).await;
+    let busy = run(&mut duplicate).await;
     assert!(busy.unwrap_err().downcast::<HoldError>()?.is_temporary());
     client.finish().await;
     assert_eq!(node.releases(), []);
-    run_task(&client, &mut retry, &mut work).await?;
-    run_task(&client, &mut duplicate, &mut work).await?;
+    run(&mut retry).await?;
+    run(&mut duplicate).await?;
     assert_eq!((runs, node.count("release")), (3, 2));
+    let version = sqlx::query_scalar::<_, i64>("SELECT version FROM datasets");
+    assert_eq!(version.fetch_one(&mut database).await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_last_attempt_of_a_task_frees_its_lock() -> TaskResult {
+    let node = FakeNode::start(|_, _| Action::Answer).await;
+    let work = async |_: &Sequencer| Err("the input is broken".into());
+    let result = run_task(&client(&node), &mut TICKET.to_owned(), true, work).await;
+    assert_eq!(result.unwrap_err().to_string(), "the input is broken");
+    assert_eq!(node.count("release"), 1);
     Ok(())
 }
 
