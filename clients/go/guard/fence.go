@@ -72,6 +72,7 @@ func newMarks(dialect Dialect, fence Fence, options []Option) (marks, error) {
 	}
 	// All languages lock marks in the order of these bytes, so that transactions do not deadlock.
 	slices.SortStableFunc(m.sequencers, func(a, b Sequencer) int { return strings.Compare(a.Resource, b.Resource) })
+	m.sequencers = slices.Compact(m.sequencers)
 	return m, nil
 }
 

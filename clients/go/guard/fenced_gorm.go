@@ -48,6 +48,7 @@ func FencedGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, fence Fen
 	if err != nil {
 		return err
 	}
+	m.isFirstStatement = onlyBegins(withoutPreparing(pool, "PreparedStmtDB", "ConnPool"))
 	var blockErr error
 	err = reserve(pool, func() error {
 		return db.Transaction(func(tx GormDB) error {
@@ -95,7 +96,7 @@ func RaiseMarkGORM[GormDB gormDB[GormDB]](ctx context.Context, tx GormDB, fence 
 }
 
 // inspectGORM returns the pool or transaction of db, even if the arguments are invalid.
-func inspectGORM[GormDB gormDB[GormDB]](db GormDB, fence Fence, options []Option) (DB, marks, error) {
+func inspectGORM[GormDB gormDB[GormDB]](db GormDB, fence Fence, options []Option) (sqlStatements, marks, error) {
 	dialect := map[string]Dialect{"postgres": PostgreSQL, "mysql": MySQL, "sqlite": SQLite}[db.Name()]
 	m, err := newMarks(dialect, fence, options)
 	pool := gormPool(db)
@@ -112,7 +113,7 @@ func inspectGORM[GormDB gormDB[GormDB]](db GormDB, fence Fence, options []Option
 
 // joinGORM raises the marks, unless the arguments were invalid. After an error, it rolls back the
 // outermost transaction.
-func joinGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, tx DB, m marks, err error) error {
+func joinGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, tx sqlStatements, m marks, err error) error {
 	if err == nil {
 		err = m.raise(ctx, sqlTransaction{tx})
 	}
@@ -124,12 +125,17 @@ func joinGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, tx DB, m ma
 
 // gormPool returns db.Statement.ConnPool, or nil. Like GORM, callers recognize a transaction by its
 // methods Commit and Rollback.
-func gormPool(db any) DB {
+func gormPool(db any) sqlStatements {
 	pool := exported(exported(db, "Statement"), "ConnPool")
 	// With PrepareStmt, GORM would prepare the guard's statements again in each transaction.
-	for !isNil(pool) && typeOf(pool).Name() == "PreparedStmtTX" {
-		pool = exported(pool, "Tx")
-	}
-	statements, _ := pool.(DB)
+	statements, _ := withoutPreparing(pool, "PreparedStmtTX", "Tx").(sqlStatements)
 	return statements
+}
+
+// withoutPreparing returns what a wrapper of GORM's PrepareStmt has in this field, and any other pool unchanged.
+func withoutPreparing(pool any, wrapper, field string) any {
+	for !isNil(pool) && typeOf(pool).Name() == wrapper {
+		pool = exported(pool, field)
+	}
+	return pool
 }

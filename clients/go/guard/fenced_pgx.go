@@ -183,3 +183,5 @@ func (t pgxTransaction[Tag, Row]) exec(ctx context.Context, query string, args .
 func (t pgxTransaction[Tag, Row]) row(ctx context.Context, query string, args ...any) scanner {
 	return t.tx.QueryRow(ctx, query, args...)
 }
+
+func (pgxTransaction[Tag, Row]) preparesEachTime() bool { return false }

@@ -41,6 +41,7 @@ func Fenced(ctx context.Context, db DB, fence Fence, work func(tx *sql.Tx) error
 	} else if err != nil {
 		return err
 	}
+	m.isFirstStatement = onlyBegins(db)
 	return reserve(db, func() error {
 		tx, err := pool.BeginTx(ctx, nil)
 		if err != nil {
@@ -85,6 +86,16 @@ type sqlBeginner interface {
 	BeginTx(context.Context, *sql.TxOptions) (*sql.Tx, error)
 }
 
+// onlyBegins reports whether a new transaction of db in MySQL has run no statement. A wrapper of the pool
+// or of the driver may run one, for example to select a tenant.
+func onlyBegins(db any) bool {
+	switch db.(type) {
+	case *sql.DB, *sql.Conn:
+		return driverPackage(db) == mysqlPackage
+	}
+	return false
+}
+
 // joinSQL raises the marks, unless the arguments were invalid. After an error, it rolls back.
 func joinSQL(ctx context.Context, tx *sql.Tx, m marks, err error) error {
 	if err == nil {
@@ -110,7 +121,13 @@ func reserve(db DB, block func() error) error {
 	return block()
 }
 
-type sqlTransaction struct{ tx DB }
+// sqlStatements is a *sql.Tx, or the ConnPool of GORM.
+type sqlStatements interface {
+	DB
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+}
+
+type sqlTransaction struct{ tx sqlStatements }
 
 func (t sqlTransaction) exec(ctx context.Context, query string, args ...any) (int64, error) {
 	result, err := t.tx.ExecContext(ctx, query, args...)
@@ -124,8 +141,28 @@ func (t sqlTransaction) row(ctx context.Context, query string, args ...any) scan
 	return t.tx.QueryRowContext(ctx, query, args...)
 }
 
+func (t sqlTransaction) preparesEachTime() bool { return driverPackage(t.tx) == pqPackage }
+
+const (
+	pqPackage    = "github.com/lib/pq"
+	mysqlPackage = "github.com/go-sql-driver/mysql"
+)
+
 // dialectOf recognizes a driver by the path of its package, and otherwise returns 0.
 func dialectOf(db any) Dialect {
+	switch path := driverPackage(db); {
+	case path == pqPackage, strings.HasPrefix(path, "github.com/jackc/pgx/"):
+		return PostgreSQL
+	case path == mysqlPackage:
+		return MySQL
+	case strings.Contains(path, "sqlite"):
+		return SQLite
+	}
+	return 0
+}
+
+// driverPackage returns "" if db does not show its driver.
+func driverPackage(db any) string {
 	db = unwrap(unwrap(db, "Tx"), "Conn")
 	switch db.(type) {
 	case *sql.Tx, *sql.Conn:
@@ -136,15 +173,7 @@ func dialectOf(db any) Dialect {
 	}
 	pool, ok := db.(interface{ Driver() driver.Driver })
 	if !ok || isNil(pool) || pool.Driver() == nil {
-		return 0
+		return ""
 	}
-	switch path := typeOf(pool.Driver()).PkgPath(); {
-	case path == "github.com/lib/pq", strings.HasPrefix(path, "github.com/jackc/pgx/"):
-		return PostgreSQL
-	case path == "github.com/go-sql-driver/mysql":
-		return MySQL
-	case strings.Contains(path, "sqlite"):
-		return SQLite
-	}
-	return 0
+	return typeOf(pool.Driver()).PkgPath()
 }

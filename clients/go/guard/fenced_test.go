@@ -18,10 +18,10 @@ import (
 // in ../stacks has the tests with real ones.
 type recorder struct {
 	driver.Conn
-	unchanged bool             // whether writes change no row
-	rows      [][]driver.Value // of each SELECT; no row after the last
-	failures  map[string]error // by the first word
-	log       []string
+	count    int64            // of the rows that each write changes
+	rows     [][]driver.Value // of each SELECT; no row after the last
+	failures map[string]error // by the first word
+	log      []string
 }
 
 func (r *recorder) Connect(context.Context) (driver.Conn, error) { return r, nil }
@@ -42,10 +42,7 @@ func (r *recorder) record(query string, args []driver.NamedValue) error {
 }
 
 func (r *recorder) ExecContext(_ context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
-	if r.unchanged {
-		return driver.RowsAffected(0), r.record(query, args)
-	}
-	return driver.RowsAffected(1), r.record(query, args)
+	return driver.RowsAffected(r.count), r.record(query, args)
 }
 
 func (r *recorder) QueryContext(_ context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
@@ -65,6 +62,7 @@ func (o *oneRow) Next(row []driver.Value) error {
 	if copy(row, *o) == 0 {
 		return io.EOF
 	}
+	*o = nil
 	return nil
 }
 
@@ -90,14 +88,53 @@ var (
 	inPostgres = WithDialect(PostgreSQL)
 )
 
-func TestEachMarkCostsOneStatementInTheOrderOfNames(t *testing.T) {
-	for _, dialect := range []Dialect{PostgreSQL, SQLite} {
-		var db recorder
-		fence := Sequencers{{"", "a", 1}, {"prod", "Z", 2}}
+func TestMarksAreRaisedOnceInTheOrderOfNames(t *testing.T) {
+	for dialect, want := range map[Dialect][]string{
+		PostgreSQL: {"INSERT Z\na prod\nprod 2\n1"},
+		SQLite:     {"INSERT Z prod 2", "INSERT a prod 1"},
+	} {
+		db := recorder{count: 2 / int64(len(want))}
+		fence := Sequencers{{"", "a", 1}, {"prod", "Z", 2}, {"prod", "a", 1}}
 		if err := db.fenced(t, fence, WithDialect(dialect), WithIssuer("prod")); err != nil || fence[0] != (Sequencer{"", "a", 1}) {
 			t.Errorf("got %v, and the caller's list is %v", err, fence)
 		}
-		db.expect(t, "BEGIN", "INSERT Z prod 2", "INSERT a prod 1", "work", "COMMIT")
+		db.expect(t, slices.Concat([]string{"BEGIN"}, want, []string{"work", "COMMIT"})...)
+	}
+}
+
+func TestBatchEndsAtItsLimitAndBeforeASecondToken(t *testing.T) {
+	for dialect, limit := range map[Dialect]int{PostgreSQL: 100_000, MySQL: 1000} {
+		fence := Sequencers{{"prod", "z", 2}, {"prod", "z", 1}, {"prod", "z", 2}}
+		for i := range limit + 1 {
+			fence = append(fence, Sequencer{"prod", fmt.Sprint(i), 1})
+		}
+		m, _ := newMarks(dialect, fence, nil)
+		var sizes []int
+		for _, batch := range m.batches() {
+			sizes = append(sizes, len(batch))
+		}
+		if !slices.Equal(sizes, []int{limit, 2, 1, 1}) || !slices.Equal(slices.Concat(m.batches()...), m.sequencers) {
+			t.Errorf("got batches of %v", sizes)
+		}
+	}
+}
+
+func TestUnknownMySQLDriverGetsTheCheckOfTheSnapshot(t *testing.T) {
+	db := recorder{count: 4}
+	if err := db.fenced(t, Sequencers{validToken, {"prod", "s", 5}}, WithDialect(MySQL)); err != nil {
+		t.Error(err)
+	}
+	db.expect(t, "BEGIN", "INSERT", "SELECT", "INSERT", "SAVEPOINT", "work", "RELEASE", "COMMIT")
+}
+
+func TestLowOrUnknownRowCountAdmitsNothing(t *testing.T) {
+	for dialect, counts := range map[Dialect][]int64{PostgreSQL: {-1, 0, 1, 3}, MySQL: {-1, 0, 2, 3}} {
+		for _, count := range counts {
+			db := recorder{count: count}
+			if err := db.fenced(t, Sequencers{validToken, {"prod", "s", 5}}, WithDialect(dialect)); !errors.Is(err, errUnchanged) {
+				t.Errorf("got %v with %d rows", err, count)
+			}
+		}
 	}
 }
 
@@ -113,15 +150,13 @@ func TestRefusalNamesItsReasonDespiteAFailingRollback(t *testing.T) {
 		{PostgreSQL, rows{{"test", 6}}, nil, `foreign fencing token: its issuer is "prod", not "test"`},
 		{PostgreSQL, rows{{"prod", 5}}, nil, "trigger or policy"},
 		{PostgreSQL, nil, nil, "trigger or policy"},
-		{MySQL, rows{{1}, {"prod", 5}}, nil, ErrOldSnapshot.Error()},
-		{MySQL, rows{nil, {"prod", 6}}, nil, "required at least 6"},
 		{MySQL, nil, errors.New("Error 1020 (HY000): changed"), ErrOldSnapshot.Error()},
 		{MySQL, nil, errors.New("Error 1146 (42S02): no table"), "--dialect mysql --guard-table fencing_marks --no-triggers"},
 		{SQLite, rows{{"prod", 6}}, errors.New("fencepost: stale fencing token"), "required at least 6"},
 		{SQLite, rows{{"prod", 5}}, errors.New("fencepost: stale fencing token"), "fencing_marks: fencepost: stale"},
 		{SQLite, nil, errors.New("no such table: main.audit"), "fencing_marks: no such table"},
 	} {
-		db := recorder{unchanged: true, rows: c.rows, failures: map[string]error{"INSERT": c.insert, "ROLLBACK": io.EOF}}
+		db := recorder{rows: c.rows, failures: map[string]error{"INSERT": c.insert, "ROLLBACK": io.EOF}}
 		err := db.fenced(t, validToken, WithDialect(c.dialect))
 		if !strings.Contains(fmt.Sprint(err), c.want) || slices.Contains(db.log, "work") || db.log[len(db.log)-1] != "ROLLBACK" {
 			t.Errorf("got %v after %q, want %s", err, db.log, c.want)

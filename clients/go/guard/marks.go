@@ -12,12 +12,14 @@ import (
 
 const defaultTable = "fencing_marks"
 
-// marks is a table of marks, with the tokens that one call presents to it. The table and its
-// statements are the same in all languages: see "A table of marks" in docs/reference/sql.md.
+// marks is a table of marks, with the tokens that one call presents to it. The table and the
+// order of its locks are the same in all languages: see "A table of marks" in docs/reference/sql.md.
 type marks struct {
 	dialect       Dialect
 	table, issuer string
-	sequencers    []Sequencer
+	sequencers    []Sequencer // sorted by resource
+	// isFirstStatement is set only if the transaction certainly has no snapshot yet.
+	isFirstStatement bool
 }
 
 var createMarks = map[Dialect]string{
@@ -58,84 +60,72 @@ func (m marks) sql(format string) string {
 	return fmt.Sprintf(format, syntax{quote: quote}.quoted(m.table))
 }
 
-// raise raises all marks, and locks them until the transaction ends.
+// raise raises all marks, and locks them until the transaction ends. After an error, some may be raised.
 func (m marks) raise(ctx context.Context, tx transaction) error {
-	raise := m.upsert
-	if m.dialect == MySQL {
-		if err := m.lockRows(ctx, tx); err != nil {
-			return m.translate(err)
+	batches, raise := m.batches(), m.upsert
+	if m.dialect == MySQL && m.isFirstStatement {
+		raise = m.raiseWithoutSnapshot
+	} else if m.dialect == MySQL {
+		if err := m.lockRows(ctx, tx, batches); err != nil {
+			return err
 		}
 		raise = m.raiseLocked
 	}
-	for _, s := range m.sequencers {
-		count, err := raise(ctx, tx, s)
-		if err == nil && count == 1 {
-			continue
-		}
-		if err != nil && !(m.dialect == SQLite && refusedByTrigger.MatchString(err.Error())) {
-			return m.translate(err)
-		}
-		return m.refusal(ctx, tx, s, err)
-	}
-	return nil
-}
-
-func (m marks) upsert(ctx context.Context, tx transaction, s Sequencer) (int64, error) {
-	values := "?, ?, ?"
-	if m.dialect == PostgreSQL {
-		values = "$1, $2, $3"
-	}
-	return tx.exec(ctx, m.sql("INSERT INTO %s AS mark (resource, issuer, token) VALUES ("+values+")"+
-		" ON CONFLICT (resource) DO UPDATE SET token = excluded.token"+
-		" WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token"), s.Resource, s.Issuer, s.Token)
-}
-
-// lockRows locks the rows of all marks in MySQL, and creates those that are missing. It comes
-// before any read: that takes the snapshot, which would grow old during the wait for a later mark.
-func (m marks) lockRows(ctx context.Context, tx transaction) error {
-	insert := m.sql("INSERT INTO %s (resource, issuer, token, admissions) VALUES (?, ?, 0, 0) ON DUPLICATE KEY UPDATE resource = resource")
-	for _, s := range m.sequencers {
-		if _, err := tx.exec(ctx, insert, s.Resource, s.Issuer); err != nil {
+	for _, batch := range batches {
+		if err := raise(ctx, tx, batch); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// raiseLocked reads a row's count of admissions from the transaction's snapshot, and raises the
-// mark if that count is current. The count also makes an equal token change the row.
-func (m marks) raiseLocked(ctx context.Context, tx transaction, s Sequencer) (int64, error) {
-	var admissions int64
-	err := tx.row(ctx, m.sql("SELECT admissions FROM %s WHERE resource = ?"), s.Resource).Scan(&admissions)
-	if errors.Is(err, sql.ErrNoRows) {
-		return 0, nil // The row is newer than the snapshot.
-	} else if err != nil {
-		return 0, err
+// maxBatch is the most marks in one statement. A mark takes up to 2 KB of it, and MySQL's default limit for a
+// packet is at least 4 MB. SQLite has no round trips to save.
+var maxBatch = map[Dialect]int{PostgreSQL: 100_000, MySQL: 1000, SQLite: 1}
+
+// batches splits the tokens in their order. A statement can raise a mark only once, so a second token of a
+// resource begins a new batch.
+func (m marks) batches() (batches [][]Sequencer) {
+	all, start := m.sequencers, 0
+	for end := 1; end <= len(all); end++ {
+		if end == len(all) || end-start == maxBatch[m.dialect] || all[end].Resource == all[end-1].Resource {
+			batches, start = append(batches, all[start:end]), end
+		}
 	}
-	return tx.exec(ctx, m.sql("UPDATE %s SET token = ?, admissions = admissions + 1"+
-		" WHERE resource = ? AND issuer = ? AND token <= ? AND admissions = ?"), s.Token, s.Resource, s.Issuer, s.Token, admissions)
+	return batches
 }
 
-// refusal reads why the mark was not raised, and never returns nil. The cause is the error of a trigger, or nil.
-func (m marks) refusal(ctx context.Context, tx transaction, s Sequencer, cause error) error {
+func join(batch []Sequencer, separator string, format func(Sequencer) string) string {
+	parts := make([]string, len(batch))
+	for i, s := range batch {
+		parts[i] = format(s)
+	}
+	return strings.Join(parts, separator)
+}
+
+var errUnchanged = errors.New("the token is not stale, but no row changed; look for a trigger or policy that suppresses the write")
+
+// findRefusal returns the error for the first token that is foreign or stale, or nil if there is none.
+func (m marks) findRefusal(ctx context.Context, tx transaction, batch []Sequencer) error {
 	placeholder := "?"
 	if m.dialect == PostgreSQL {
 		placeholder = "$1"
 	}
-	var issuer string
-	var token int64
 	read := m.sql("SELECT issuer, token FROM %s WHERE resource = " + placeholder + syntaxes[m.dialect].lock)
-	switch err := tx.row(ctx, read, s.Resource).Scan(&issuer, &token); {
-	case err != nil && !errors.Is(err, sql.ErrNoRows):
-		return m.translate(err)
-	case err == nil && issuer != s.Issuer:
-		return &ForeignTokenError{Presented: s.Issuer, Expected: issuer}
-	case err == nil && token > s.Token:
-		return &StaleError{Presented: s.Token, Required: token}
-	case err == nil && m.dialect == MySQL:
-		return ErrOldSnapshot
+	for _, s := range batch {
+		var issuer string
+		var token int64
+		switch err := tx.row(ctx, read, s.Resource).Scan(&issuer, &token); {
+		case errors.Is(err, sql.ErrNoRows):
+		case err != nil:
+			return m.translate(err)
+		case issuer != s.Issuer:
+			return &ForeignTokenError{Presented: s.Issuer, Expected: issuer}
+		case token > s.Token:
+			return &StaleError{Presented: s.Token, Required: token}
+		}
 	}
-	return m.translate(cmp.Or(cause, errors.New("the token is not stale, but no row changed; look for a trigger or policy that suppresses the write")))
+	return nil
 }
 
 // The guard imports no driver, and only the drivers for PostgreSQL have a common method for the code of an error.
@@ -143,6 +133,7 @@ var (
 	refusedByTrigger = regexp.MustCompile(`fencepost: (stale fencing token|issuer change refused)`)
 	mysqlNoTable     = regexp.MustCompile(`\bError (1146|1049)\b`)
 	mysqlOldSnapshot = regexp.MustCompile(`\bError 1020\b`)
+	mysqlRefused     = regexp.MustCompile(`\bError 1690\b`) // See mysqlRefuse.
 	mysqlNoSavepoint = regexp.MustCompile(`\bError 1305\b`)
 )
 

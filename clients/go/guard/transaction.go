@@ -13,6 +13,8 @@ type transaction interface {
 	// exec returns the number of changed rows.
 	exec(ctx context.Context, query string, args ...any) (int64, error)
 	row(ctx context.Context, query string, args ...any) scanner
+	// preparesEachTime reports whether parameters are known to cost a round trip in PostgreSQL.
+	preparesEachTime() bool
 }
 
 type scanner interface{ Scan(dest ...any) error }

@@ -1,0 +1,222 @@
+package stacks_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"fencepost.invalid/fencepost/guard"
+	"gorm.io/gorm"
+)
+
+// group has the resources a, b, c and so on, and omits those whose token is 0.
+func group(tokens ...int64) (fence guard.Sequencers) {
+	for i, token := range tokens {
+		if token != 0 {
+			fence = append(fence, guard.Sequencer{Issuer: "prod", Resource: string(rune('a' + i)), Token: token})
+		}
+	}
+	return fence
+}
+
+// depositJoined is deposit in a transaction that the guard has not begun.
+func (f fixture) depositJoined(fence guard.Fence, options ...guard.Option) error {
+	tx := must(f.db.BeginTx(f.ctx, nil))
+	err := guard.Fenced(f.ctx, tx, fence, depositSQL, options...)
+	if committed := tx.Commit(); err == nil {
+		return committed
+	}
+	return err
+}
+
+type depositFunc func(guard.Fence, ...guard.Option) error
+
+func eachForm(t *testing.T, scheme, settings string, test func(fixture, depositFunc)) {
+	for name, form := range map[string]func(fixture) depositFunc{
+		"begun":  func(f fixture) depositFunc { return f.deposit },
+		"joined": func(f fixture) depositFunc { return f.depositJoined },
+	} {
+		t.Run(scheme+"/"+name+"/"+settings, func(t *testing.T) {
+			f := newFixture(t, scheme)
+			if settings != "" {
+				f.db = f.open(f.url + "?" + settings)
+			}
+			test(f, form(f))
+		})
+	}
+}
+
+func (f fixture) expectRequired(err error, required int64) {
+	f.Helper()
+	if stale, ok := errors.AsType[*guard.StaleError](err); !ok || stale.Required != required {
+		f.Fatalf("got %v, want a stale token with the mark %d", err, required)
+	}
+}
+
+// expectVerdicts tries mixtures of new, lower, equal and higher marks.
+func (f fixture) expectVerdicts(deposit depositFunc) {
+	f.expect(deposit(group(0, 5, 7)), "ok")
+	f.expect(deposit(group(0, 6, 7)), "ok")
+	f.expectRequired(deposit(group(0, 5)), 6)
+	f.expectRequired(deposit(group(1, 5)), 6)
+	f.expectRequired(deposit(group(1, 9, 6, 1)), 7)
+	f.expectRequired(deposit(group(1, 5, 6)), 6)
+	f.expect(deposit(append(group(1, 0, 6), guard.Sequencer{Issuer: "test", Resource: "b", Token: 9})), "foreign")
+	f.expect(deposit(group(1, 6, 8)), "ok")
+	f.expectNumber("SELECT SUM(token) FROM fencing_marks", 15)
+	f.expectState(30, 8)
+}
+
+func TestGroupIsRefusedAtItsFirstBadToken(t *testing.T) {
+	for scheme := range dialects {
+		eachForm(t, scheme, "", fixture.expectVerdicts)
+	}
+	for _, settings := range []string{"clientFoundRows=true", "sql_mode=''", "autocommit=0"} {
+		eachForm(t, "mysql", settings, fixture.expectVerdicts)
+	}
+}
+
+// With these changes, MySQL counts a refused row as changed.
+func TestRefusalDoesNotRelyOnTheRowCount(t *testing.T) {
+	for _, changes := range [][]string{
+		{"ALTER TABLE fencing_marks /*M! ADD SYSTEM VERSIONING */"},
+		{
+			"ALTER TABLE fencing_marks ADD changed_at DATETIME(6)",
+			"CREATE TRIGGER audit BEFORE UPDATE ON fencing_marks FOR EACH ROW SET NEW.changed_at = SYSDATE(6)",
+		},
+	} {
+		eachForm(t, "mysql", "", func(f fixture, deposit depositFunc) {
+			f.exec(changes...)
+			f.expectVerdicts(deposit)
+		})
+	}
+}
+
+func TestNamesOfAGroupStayText(t *testing.T) {
+	var fence guard.Sequencers
+	for _, name := range []string{"NULL", `'); --\`, `{"a",b}`, "$2 ? %s", "é\U0001F512"} {
+		fence = append(fence, guard.Sequencer{Issuer: name, Resource: name, Token: 1<<63 - 1})
+	}
+	check := func(f fixture, deposit depositFunc) {
+		f.expect(deposit(fence), "ok")
+		f.expect(deposit(fence), "ok")
+		for _, s := range fence {
+			s.Token--
+			f.expect(deposit(s), "stale") // The guard reads the reason with a parameter.
+		}
+		f.expectNumber("SELECT COUNT(*) FROM fencing_marks WHERE resource = issuer", 5)
+	}
+	eachForm(t, "postgres", "", check)
+	eachForm(t, "mysql", "charset=latin1", check)
+	eachForm(t, "mysql", "", func(f fixture, deposit depositFunc) {
+		f.exec("ALTER TABLE fencing_marks MODIFY resource VARCHAR(160) COLLATE utf8mb4_bin, MODIFY issuer VARCHAR(80) COLLATE utf8mb4_bin")
+		check(f, deposit)
+	})
+	for _, mode := range []string{"cache_statement", "exec", "simple_protocol"} {
+		f := newFixture(t, "postgres")
+		fenced := pgxBlock(f.pgxPool("default_query_exec_mode=" + mode))
+		check(f, func(fence guard.Fence, _ ...guard.Option) error { return fenced.deposit(f.ctx, fence) })
+	}
+}
+
+func TestTokensOfOneResourceCountInTheCallersOrder(t *testing.T) {
+	for scheme := range dialects {
+		eachForm(t, scheme, "", func(f fixture, deposit depositFunc) {
+			f.expect(deposit(append(group(5, 5), group(5, 6)...)), "ok")
+			f.expectRequired(deposit(append(group(8, 6), group(7)...)), 8)
+			f.expectState(10, 6)
+		})
+	}
+}
+
+func TestLargeGroupOfTheLongestNames(t *testing.T) {
+	for _, scheme := range []string{"postgres", "mysql"} {
+		eachForm(t, scheme, "", func(f fixture, deposit depositFunc) {
+			fence, issuer := make(guard.Sequencers, 2001), strings.Repeat("\U0001F512", 80)
+			for i := range fence {
+				fence[i] = guard.Sequencer{Issuer: issuer, Resource: fmt.Sprintf("%04d%s", i, strings.Repeat("\U0001F512", 156)), Token: 5}
+			}
+			f.expect(deposit(fence), "ok")
+			fence[0].Token, fence[2000].Token = 6, 4
+			f.expectRequired(deposit(fence), 5)
+			f.expectNumber("SELECT SUM(token) FROM fencing_marks", 5*2001)
+			f.expectState(10, 5)
+		})
+	}
+}
+
+func TestOldSnapshotRanksAmongTheRefusalsOfAGroup(t *testing.T) {
+	for _, c := range []struct {
+		since, fence guard.Sequencers
+		want         string
+	}{
+		{group(0, 5), group(5, 5, 5), "snapshot"},
+		{group(0, 0, 0, 5), group(5, 0, 0, 5), "snapshot"},
+		{group(0, 5), group(5, 5, 4), "snapshot"},
+		{group(0, 5), group(4, 5, 5), "stale"},
+		{group(0, 6), group(5, 5, 5), "stale"},
+		{group(0, 5), group(5, 0, 5), "ok"},
+	} {
+		f := newFixture(t, "mysql")
+		f.expect(f.deposit(group(5, 5, 5)), "ok")
+		tx := must(f.db.BeginTx(f.ctx, nil))
+		f.expect(tx.QueryRow("SELECT balance FROM accounts").Scan(new(int64)), "ok")
+		f.expect(f.deposit(c.since), "ok")
+		f.expect(guard.RaiseMark(f.ctx, tx, c.fence), c.want)
+		_ = tx.Rollback()
+	}
+}
+
+// A wrappedPool could run statements when it begins a transaction.
+type wrappedPool struct{ *sql.DB }
+
+func TestMySQLSkipsTheSnapshotOnlyAfterItsOwnBegin(t *testing.T) {
+	f := newFixture(t, "mysql")
+	f.db.SetMaxOpenConns(1)
+	plain, prepared := f.gorm(gorm.Config{}), f.gorm(gorm.Config{PrepareStmt: true})
+	joined := func(ctx context.Context, fence guard.Fence, work func(func(string) error, func() error) error) error {
+		return plain.Transaction(func(tx *gorm.DB) error { return gormBlock(tx)(ctx, fence, work) })
+	}
+	for i, c := range []struct {
+		pool             *sql.DB
+		fenced           block
+		ifNew, otherwise int
+	}{
+		{f.db, sqlBlock(f.db), 2, 1},
+		{must(plain.DB()), gormBlock(plain), 2, 1},
+		{must(prepared.DB()), gormBlock(prepared), 2, 1},
+		{f.db, sqlBlock(wrappedPool{f.db}), 3, 3},
+		{must(plain.DB()), joined, 3, 3},
+	} {
+		statements := func() (sum int) {
+			for _, counter := range []string{"Com_insert", "Com_select", "Com_update", "Com_stmt_prepare"} {
+				var count int
+				f.expect(c.pool.QueryRow("SHOW SESSION STATUS LIKE '"+counter+"'").Scan(new(string), &count), "ok")
+				sum += count
+			}
+			return sum
+		}
+		fence := group(append(make([]int64, 3*i), 5, 5, 5)...)
+		for _, want := range []int{c.ifNew, c.otherwise} {
+			before := statements()
+			f.expect(c.fenced(f.ctx, fence, func(func(string) error, func() error) error { return nil }), "ok")
+			if got := statements() - before; got != want {
+				t.Errorf("case %d: got %d statements, want %d", i, got, want)
+			}
+		}
+	}
+}
+
+func TestLibPqPreparesNoStatement(t *testing.T) {
+	f := newFixture(t, "postgres")
+	f.exec("CREATE TABLE queries (query text)",
+		"CREATE FUNCTION log() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO queries VALUES (current_query()); RETURN NULL; END'",
+		"CREATE TRIGGER log AFTER INSERT ON fencing_marks EXECUTE FUNCTION log()")
+	f.expect(f.deposit(group(5)), "ok")
+	f.expect(f.deposit(group(5, 5, 5)), "ok")
+	f.expectNumber("SELECT COUNT(*) FROM queries", 2)
+	f.expectNumber("SELECT COUNT(*) FROM queries WHERE query LIKE '%$%'", 0)
+}
