@@ -19,7 +19,6 @@ AT_LEAST = float(os.environ.get("AT_LEAST", "30"))
 AT_MOST = float(os.environ.get("AT_MOST", "600"))
 
 app = Celery("celery_job")
-app.conf.beat_schedule = {"report": {"task": "celery_job.report", "schedule": crontab()}}
 client = fencepost.Client()
 
 
@@ -31,3 +30,7 @@ def report() -> int:
     lease = fencepost.current_lease()
     print("writing the report with token", lease.token)
     return lease.token
+
+
+# An assignment to `beat_schedule` would remove the other jobs of your application.
+app.add_periodic_task(crontab(), report.s(), name="report")

@@ -1,11 +1,16 @@
 """A request locks a dataset, and a Celery task takes over the lock and commits its work once.
 
-After a temporary error, the task detaches again, so the lock stays until its retry.
+After a temporary error, the task detaches again, so the lock stays until its retry. When the last
+retry has failed, it releases the lock.
 
 Celery can deliver a task twice, and a worker can die in the middle of it. At most one worker
 resumes the ticket. A refusal does not say whether that worker has finished, so the task records its
 completion in its fenced transaction. Without this record, a refused worker takes the lock anew.
 Other holders may then have had the dataset since the request.
+
+The recipe changes no setting of Celery. If only the task's process dies, Celery delivers the task
+again at once. If the whole worker dies, Redis does so after its `visibility_timeout` of an hour.
+Do not lower that: it applies to all tasks, and one whose countdown exceeds it runs several times.
 
 It needs `pip install 'celery[redis]' psycopg`, a broker at CELERY_BROKER_URL, and PostgreSQL at
 DATABASE_URL:
@@ -22,6 +27,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import psycopg
 from celery import Celery, Task
+from celery.exceptions import Retry
 
 import fencepost
 from fencepost.guard import StaleTokenError, create_table_sql
@@ -33,13 +39,14 @@ KEEP = 600
 TTL = float(os.environ.get("TTL", "30"))
 # How long a stuck task keeps the lock. Celery then kills its process, and the task has failed.
 # Set it for senders too, because Celery puts their time limit into the message.
-AT_MOST = float(os.environ.get("AT_MOST", "3600"))
+# Stay below the time that the broker allows for a task: by default, an hour in Redis and half an
+# hour in RabbitMQ.
+AT_MOST = float(os.environ.get("AT_MOST", "900"))
 # PostgreSQL ends a transaction that is idle for so long, or a frozen worker would block the next.
 # Choose more than your work ever takes between two statements.
 IDLE_TIMEOUT = int(os.environ.get("IDLE_TIMEOUT", "30"))
-# When Redis delivers the tasks of a dead machine again. Celery's default is an hour. A task that
-# runs for longer gets a duplicate, which waits for it.
-VISIBILITY_TIMEOUT = int(os.environ.get("VISIBILITY_TIMEOUT", "300"))
+# A temporary error, a wait for the lock in vain and a dead worker each use up one retry.
+MAX_RETRIES = int(os.environ.get("MAX_RETRIES", "10"))
 # The longest pause before a retry. It must be well below KEEP.
 RETRY_DELAY_MAX = 60
 # Add those of your work. Each try has a new token, so it may also follow a stale one.
@@ -51,16 +58,11 @@ TEMPORARY_ERRORS = (
 )
 
 app = Celery("celery_ticket")
-app.conf.broker_transport_options = {"visibility_timeout": VISIBILITY_TIMEOUT}
 client = fencepost.Client()
 
 
 def connect() -> psycopg.Connection:
-    db = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
-    db.execute(f"SET idle_in_transaction_session_timeout = '{IDLE_TIMEOUT}s'")
-    # This limits the wait for a worker that is stuck within a statement.
-    db.execute(f"SET lock_timeout = '{IDLE_TIMEOUT + 20}s'")
-    return db
+    return psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)
 
 
 def create_tables() -> None:
@@ -81,7 +83,7 @@ def request_rebuild(dataset: int) -> None:
 
 @app.task(
     bind=True,
-    max_retries=None,
+    max_retries=MAX_RETRIES,
     # These two make Celery deliver the task again if its worker dies.
     acks_late=True,
     reject_on_worker_lost=True,
@@ -89,6 +91,9 @@ def request_rebuild(dataset: int) -> None:
     time_limit=AT_MOST + 5,
 )
 def rebuild(task: Task, job: str, dataset: int, ticket: str) -> None:
+    # Celery does not count these deliveries, so work that kills its worker would repeat forever.
+    if (task.request.delivery_info or {}).get("redelivered"):
+        raise queue_retry(task, job, dataset, ticket)
     with ExitStack() as stack:
         lease = None
         try:
@@ -104,10 +109,16 @@ def rebuild(task: Task, job: str, dataset: int, ticket: str) -> None:
                 # If this fails, the retry has a used ticket, and takes the lock anew.
                 with suppress(fencepost.FencepostError):
                     ticket = lease.detach(keep=KEEP)
-            delay = min(2**task.request.retries, RETRY_DELAY_MAX)
-            with released_on_error(ticket):
-                retry = task.retry([job, dataset, ticket], exc=error, countdown=delay, throw=False)
-            raise retry from error
+            raise queue_retry(task, job, dataset, ticket, error) from error
+
+
+def queue_retry(
+    task: Task, job: str, dataset: int, ticket: str, error: Exception | None = None
+) -> Retry:
+    """If no retry is left, this releases the lock, and raises the error that fails the task."""
+    delay = min(2**task.request.retries, RETRY_DELAY_MAX)
+    with released_on_error(ticket):
+        return task.retry([job, dataset, ticket], exc=error, countdown=delay, throw=False)
 
 
 def take_lock(stack: ExitStack, job: str, dataset: int, ticket: str) -> fencepost.Lease | None:
@@ -123,11 +134,16 @@ def take_lock(stack: ExitStack, job: str, dataset: int, ticket: str) -> fencepos
 
 
 def commit_once(job: str, dataset: int, lease: fencepost.Lease) -> None:
-    with connect() as db, fenced(db, lease):
-        # Another worker may have finished during the wait for the lock.
-        record = "INSERT INTO done_jobs (id) VALUES (%s) ON CONFLICT DO NOTHING"
-        if db.execute(record, [job]).rowcount:
-            do_work(db, dataset)
+    with connect() as db, db.transaction():
+        # Without LOCAL, a pool or PgBouncer would pass the timeouts on to other code.
+        db.execute(f"SET LOCAL idle_in_transaction_session_timeout = '{IDLE_TIMEOUT}s'")
+        # This limits the wait for a worker that is stuck within a statement.
+        db.execute(f"SET LOCAL lock_timeout = '{IDLE_TIMEOUT + 20}s'")
+        with fenced(db, lease):
+            # Another worker may have finished during the wait for the lock.
+            record = "INSERT INTO done_jobs (id) VALUES (%s) ON CONFLICT DO NOTHING"
+            if db.execute(record, [job]).rowcount:
+                do_work(db, dataset)
 
 
 def is_temporary(error: Exception) -> bool:

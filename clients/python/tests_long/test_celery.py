@@ -1,15 +1,18 @@
+import copy
 import json
 import re
+import runpy
 import subprocess
 import textwrap
 import time
 from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from celery import Celery
-from conftest import eventually
+from conftest import PACKAGE, eventually
 
 import fencepost
 from fencepost.guard import RowNotFoundError, StaleTokenError
@@ -97,6 +100,19 @@ def test_stuck_job_does_not_keep_the_only_worker(
         AT_MOST="5",
     )
     eventually(lambda: re.search(r", \d+\]", calls.read_text()))
+
+
+@pytest.mark.parametrize(
+    "recipe", sorted(PACKAGE.glob("examples/celery_*.py")), ids=lambda p: p.stem
+)
+def test_recipe_changes_no_setting_of_the_application(recipe: Path) -> None:
+    app = Celery(broker="memory://", set_as_current=False)
+    app.conf.beat_schedule = {"cleanup": {"task": "cleanup", "schedule": 60}}
+    before = copy.deepcopy(app.conf.table(with_defaults=True, censored=False))
+    with mock.patch("celery.Celery", return_value=app):
+        runpy.run_path(str(recipe), run_name=recipe.stem)["client"].close()
+    app.conf.beat_schedule.pop("report", None)
+    assert app.conf.table(with_defaults=True, censored=False) == before
 
 
 def test_decorated_task_keeps_its_name_and_signature():

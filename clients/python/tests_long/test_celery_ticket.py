@@ -1,28 +1,29 @@
-"""The example `celery_ticket.py` and the README's task, with Redis, PostgreSQL and three nodes.
+"""The example `celery_ticket.py` and the guide's task, with Redis, PostgreSQL and three nodes.
 
-The tests shorten only those times that the example reads from its environment.
+Celery has its default settings. The tests shorten only those limits that the example reads from its
+environment, and the guide's number of retries.
 """
 
 import importlib
 import json
 import os
-import re
 import signal
 import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
 import grpc
+import psycopg
 import pytest
 import redis
-from celery import Celery
 from celery.exceptions import Retry
 from conftest import PACKAGE, PATIENCE, eventually, stop
+from pages import DOCS, python_block
 
 import fencepost
 from fencepost.v1.cluster_pb2 import ROLE_LEADER, StatusRequest
@@ -30,7 +31,7 @@ from fencepost.v1.cluster_pb2_grpc import ClusterStub
 
 # The worker runs the example. It records its steps, and pauses after its write, before the commit.
 SITE = """
-import json, os, time
+import json, os, signal, time
 import celery_ticket
 from celery.signals import task_postrun
 from celery_ticket import app, do_work, fenced
@@ -52,39 +53,40 @@ def work_and_pause(db, dataset):
         time.sleep(3600)
     if os.path.exists(f"fail-{dataset}"):
         raise ConnectionError
+    if os.path.exists(f"crash-{dataset}"):
+        os.kill(os.getpid(), signal.SIGKILL)
 
 @task_postrun.connect
 def record_end(args, state, **_):
-    record(state, f"datasets/{args[1]}")
+    record(state, json.loads(args[-1])["resource"])
 
 celery_ticket.fenced, celery_ticket.do_work = fenced_and_recorded, work_and_pause
 """
-# What the README's task needs. For each job, the first resume meets an outage, and the first run of
-# the work an error.
-README_SITE = """
+# The names that the guide's task needs, and its number of retries.
+GUIDE_SITE = """
 import json, os, celery, fencepost
+from contextlib import ExitStack
+from celery_ticket import connect
+from site_app import fenced_and_recorded as fenced, work_and_pause
 
-app, client = celery.Celery("readme_app"), fencepost.Client()
+app, client = celery.Celery("guide_app"), fencepost.Client()
 resume = client.resume
 
-def is_first(step, resource):
-    path = f"{step}-{os.path.basename(resource)}"
-    was_there = os.path.exists(path)
-    open(path, "w").close()
-    return not was_there
-
-def resume_after_outage(ticket):
-    if is_first("outage", json.loads(ticket)["resource"]):
+def resume_unless_down(ticket):
+    if os.path.exists("outage-" + os.path.basename(json.loads(ticket)["resource"])):
         raise fencepost.CallFailedError("UNAVAILABLE", 14)
     return resume(ticket)
 
-def do_work(lease):
-    if is_first("error", lease.resource):
-        raise ConnectionError
-    assert is_first("done", lease.resource)
+def do_work(db, resource):
+    work_and_pause(db, int(os.path.basename(resource)))
 
-client.resume = resume_after_outage
+client.resume = resume_unless_down
+
+{code}
+
+rebuild.max_retries = int(os.environ.get("MAX_RETRIES", rebuild.max_retries))
 """
+GUIDE = DOCS / "using-locks.md"
 
 
 def free_ports(count: int) -> list[int]:
@@ -104,7 +106,10 @@ class System:
         self.tasks: dict[int, tuple[str, int, str]] = {}
         (directory / "steps").touch()
         (directory / "site_app.py").write_text(SITE)
+        guide = GUIDE_SITE.format(code=python_block(GUIDE, "task.retry"))
+        (directory / "guide_app.py").write_text(guide)
         broker, *ports = free_ports(10)
+        self.broker = stack.enter_context(redis.Redis("127.0.0.1", broker))
         self.start("redis-server", "--bind", "127.0.0.1", "--port", str(broker), "--save", "")
         self.nodes = self.start_nodes([f"127.0.0.1:{port}" for port in ports])
         variables = {
@@ -121,7 +126,7 @@ class System:
         with fencepost.Client(timeout=PATIENCE) as patient:
             patient.inspect("ready")
         self.example.create_tables()
-        eventually(lambda: is_up(broker))
+        eventually(lambda: is_up(self.broker))
 
     def start(self, *command: str, **options: Any) -> subprocess.Popen[bytes]:
         process = subprocess.Popen(command, cwd=self.directory, start_new_session=True, **options)
@@ -152,6 +157,15 @@ class System:
         options = [f"--concurrency={processes}", "--without-mingle", "--without-gossip"]
         return self.start(*celery, *options, env=os.environ | times)
 
+    @contextmanager
+    def working(self, app: str, **limits: str) -> Iterator[subprocess.Popen[bytes]]:
+        worker = self.start_worker(app, **limits)
+        try:
+            yield worker
+        finally:
+            self.pause.unlink(missing_ok=True)
+            stop(worker)
+
     def request(self, dataset: int, deliveries: int = 1) -> None:
         task = self.example.rebuild
         with mock.patch.object(task, "delay", wraps=task.delay) as delay:
@@ -159,6 +173,22 @@ class System:
         self.tasks[dataset] = delay.call_args.args
         for _ in range(deliveries - 1):
             self.deliver_again(dataset)
+
+    def request_in(self, app: str, *datasets: int) -> None:
+        """Sends requests for the worker of the example, "site_app", or for that of the guide."""
+        names = datasets if app == "site_app" else [f"datasets/{n}" for n in datasets]
+        module = "celery_ticket" if app == "site_app" else app
+        code = f"import {module}\nfor name in {names}: {module}.request_rebuild(name)"
+        assert self.start(sys.executable, "-c", code).wait(PATIENCE) == 0
+
+    def pass_visibility_timeout(self) -> None:
+        """Makes the unacknowledged messages an hour older. A worker that starts restores them."""
+        for tag in self.broker.zrange("unacked_index", 0, -1):
+            self.broker.zincrby("unacked_index", -3600, tag)
+        self.broker.delete("unacked_mutex")
+
+    def is_free(self, dataset: int) -> bool:
+        return self.client.inspect(f"datasets/{dataset}").token is None
 
     def deliver_again(self, dataset: int) -> None:
         self.example.rebuild.delay(*self.tasks[dataset])
@@ -190,15 +220,9 @@ class System:
         eventually(lambda: self.client.inspect(ticket["resource"]).token is None)
 
 
-def readme_block(text: str) -> str:
-    blocks = re.findall(r"(?s)```python\n(.*?)```", (PACKAGE / "README.md").read_text())
-    (block,) = (block for block in blocks if text in block)
-    return block
-
-
-def is_up(broker: int) -> bool:
-    with suppress(redis.ConnectionError), redis.Redis("127.0.0.1", broker) as connection:
-        return bool(connection.ping())
+def is_up(broker: redis.Redis) -> bool:
+    with suppress(redis.ConnectionError):
+        return bool(broker.ping())
     return False
 
 
@@ -211,9 +235,8 @@ def system(tmp_path_factory: pytest.TempPathFactory) -> Iterator[System]:
 @pytest.fixture
 def worker(system: System) -> Iterator[subprocess.Popen[bytes]]:
     system.pause.touch()
-    yield (worker := system.start_worker())
-    system.pause.unlink(missing_ok=True)
-    stop(worker)
+    with system.working("site_app") as worker:
+        yield worker
 
 
 @pytest.mark.usefixtures("worker")
@@ -232,22 +255,67 @@ def test_duplicates_before_during_and_after_the_work(system: System) -> None:
     assert (len(system.steps("entered", 1)), len(system.steps("wrote", 1))) == (3, 1)
 
 
-@pytest.mark.parametrize(("dataset", "is_whole_worker"), [(2, False), (3, True)])
+@pytest.mark.parametrize(
+    ("app", "dataset", "is_whole_worker"),
+    [
+        ("site_app", 2, False),
+        ("site_app", 3, True),
+        ("guide_app", 42, False),
+        ("guide_app", 43, True),
+    ],
+)
 def test_worker_is_killed_before_its_commit(
-    system: System, worker: subprocess.Popen[bytes], dataset: int, is_whole_worker: bool
+    system: System, app: str, dataset: int, is_whole_worker: bool
 ) -> None:
-    system.request(dataset)
-    (write,) = eventually(lambda: system.steps("wrote", dataset))
-    if is_whole_worker:
-        os.killpg(worker.pid, signal.SIGKILL)
-        worker = system.start_worker(VISIBILITY_TIMEOUT="1")
-    else:
-        os.kill(write["pid"], signal.SIGKILL)
-    eventually(lambda: len(system.steps("wrote", dataset)) == 2)
-    assert system.rebuilds(dataset) == 0
-    system.pause.unlink()
-    system.assert_done_once(dataset, deliveries=1)
-    stop(worker)
+    system.pause.touch()
+    with system.working(app) as worker, ExitStack() as stack:
+        system.request_in(app, dataset)
+        (write,) = eventually(lambda: system.steps("wrote", dataset))
+        if is_whole_worker:
+            os.killpg(worker.pid, signal.SIGKILL)
+            system.pass_visibility_timeout()
+            stack.enter_context(system.working(app))
+        else:
+            os.kill(write["pid"], signal.SIGKILL)
+        eventually(lambda: len(system.steps("wrote", dataset)) == 2)
+        assert system.rebuilds(dataset) == 0
+        system.pause.unlink()
+        eventually(lambda: system.steps("SUCCESS", dataset) and system.is_free(dataset))
+        assert system.rebuilds(dataset) == 1
+
+
+@pytest.mark.parametrize(
+    ("app", "dataset", "fault"),
+    [
+        ("site_app", 50, "fail"),
+        ("site_app", 51, "crash"),
+        ("guide_app", 52, "fail"),
+        ("guide_app", 53, "crash"),
+    ],
+)
+def test_task_that_never_succeeds_ends_and_frees_its_dataset(
+    system: System, app: str, dataset: int, fault: str
+) -> None:
+    (system.directory / f"{fault}-{dataset}").touch()
+    with system.working(app, MAX_RETRIES="1"):
+        system.request_in(app, dataset)
+        eventually(lambda: system.steps("FAILURE", dataset) and system.is_free(dataset))
+    assert (len(system.steps("wrote", dataset)), system.rebuilds(dataset)) == (2, 0)
+
+
+def test_timeouts_end_with_the_transaction(system: System) -> None:
+    query = "SELECT name, setting FROM pg_settings WHERE name LIKE '%timeout'"
+    with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as db:
+        before = db.execute(query).fetchall()
+        # As in a pool, the connection outlives the task.
+        with (
+            mock.patch.object(psycopg, "connect", return_value=db),
+            mock.patch.object(db, "close"),
+            system.client.hold("datasets/8") as lease,
+        ):
+            system.example.commit_once("pooled", 8, lease)
+        assert db.execute(query).fetchall() == before
+    assert system.rebuilds(8) == 1
 
 
 @pytest.mark.usefixtures("worker")
@@ -295,24 +363,31 @@ def test_frozen_worker_blocks_no_other_and_retries_when_it_wakes(system: System)
     stop(worker)
 
 
-def test_ten_jobs_of_the_readme_complete_after_an_outage_and_an_error(system: System) -> None:
-    (system.directory / "readme_app.py").write_text(README_SITE + readme_block("task.retry"))
-    worker = system.start_worker("readme_app")
-    requests = "import readme_app\nfor n in range(30, 40): readme_app.request_rebuild(n)"
-    assert system.start(sys.executable, "-c", requests).wait(PATIENCE) == 0
-    eventually(lambda: len(list(system.directory.glob("done-*"))) == 10)
-    eventually(lambda: not any(system.client.inspect(f"datasets/{n}").token for n in range(30, 40)))
-    stop(worker)
+def test_tasks_of_the_guide_keep_their_locks_through_an_outage_and_an_error(system: System) -> None:
+    faults = {30: system.directory / "outage-30", 31: system.directory / "fail-31"}
+    for fault in faults.values():
+        fault.touch()
+    with system.working("guide_app"):
+        system.request_in("guide_app", *faults)
+        holders = {n: system.client.inspect(f"datasets/{n}").holder for n in faults}
+        eventually(lambda: all(system.steps("RETRY", dataset) for dataset in faults))
+        for fault in faults.values():
+            fault.unlink()
+        eventually(lambda: all(system.steps("SUCCESS", n) and system.is_free(n) for n in faults))
+    for dataset, holder in holders.items():
+        assert system.rebuilds(dataset) == 1
+        # An ordinary hold would have another name.
+        assert {step["holder"] for step in system.steps("entered", dataset)} == {holder}
 
 
-def test_task_of_the_readme_fails_for_the_ticket_that_its_owner_has_released(
-    system: System,
-) -> None:
-    app = Celery(set_as_current=False)
-    names = {"__name__": "readme", "app": app, "client": system.client, "fencepost": fencepost}
-    exec(readme_block("task.retry") + readme_block("ticket_of"), names)
-    with pytest.raises(fencepost.TicketRefusedError, match="released"):
-        names["rebuild"](names["ticket"])
+def test_duplicate_of_the_guides_task_commits_nothing(system: System) -> None:
+    with system.client.hold("datasets/32") as lease:
+        ticket = lease.detach(keep=600)
+    with system.working("guide_app"):
+        for _ in range(2):
+            system.example.app.send_task("guide_app.rebuild", [lease.resource, ticket], task_id="a")
+        eventually(lambda: len(system.steps("SUCCESS", 32)) == 2 and system.is_free(32))
+    assert (len(system.steps("entered", 32)), system.rebuilds(32)) == (2, 1)
 
 
 def test_lock_is_released_if_the_task_cannot_be_queued(system: System) -> None:
