@@ -6,7 +6,8 @@
 // The lock of a killed worker expires within 30 s, and BullMQ repeats its job after about a minute. The job then takes
 // the lock again, so another holder can come in between. The same happens if a ticket expires, or is lost in an outage.
 // BullMQ fails a job whose worker is killed a second time, unless you raise `maxStalledCount` of the worker.
-// A job that hangs keeps its lock, so give its calls a timeout.
+// A job that hangs loses its lock, but keeps its place in the worker, so pass `lease.signal` to its calls.
+// The recipe needs no setting of the queue or the worker.
 
 import { randomUUID } from "node:crypto";
 import { DelayedError, type Job, type Queue, UnrecoverableError } from "bullmq";
@@ -14,10 +15,14 @@ import { type Client, FencepostError, type Lease, type LeaseHandle, TicketRefuse
 
 /** How long the lock waits for the next attempt. Choose more than the longest backoff plus the time in the queue. */
 const KEEP_MS = 600_000;
+/** How long one attempt can keep the lock. */
+const AT_MOST_MS = 900_000;
 /** By default, BullMQ does not retry. These pauses grow from 1 s to 8 s. */
 const RETRIES = { attempts: 5, backoff: { type: "exponential", delay: 1000 } };
 /** How long a job steps aside if its lock is busy, or the cluster is unavailable. This uses up no attempt. */
 const POSTPONE_MS = 5000;
+/** After so many starts, which take an hour or more, a job no longer steps aside, and uses up its attempts. */
+const POSTPONED_STARTS_MAX = 720;
 
 export interface JobData {
   id: string;
@@ -37,12 +42,7 @@ export interface Work {
 export async function addJob(client: Client, queue: Queue<JobData>, resource: string): Promise<Job<JobData>> {
   const id = randomUUID();
   const ticket = await client.hold(resource, { owner: id }, (lease) => client.detach(lease, KEEP_MS));
-  try {
-    return await queue.add(resource, { id, resource, ticket }, { ...RETRIES, jobId: id });
-  } catch (error) {
-    await client.releaseTicket(ticket).catch(console.error);
-    throw error;
-  }
+  return releasedOnError(client, ticket, queue.add(resource, { id, resource, ticket }, { ...RETRIES, jobId: id }));
 }
 
 export function lockedProcessor(client: Client, work: Work): (job: Job<JobData>) => Promise<void> {
@@ -63,16 +63,17 @@ export function lockedProcessor(client: Client, work: Work): (job: Job<JobData>)
 
 async function takeLock(client: Client, { id, resource, ticket }: JobData): Promise<LeaseHandle> {
   try {
-    return await client.resume(ticket);
+    return await client.resume(ticket, { atMostMs: AT_MOST_MS });
   } catch (error) {
     if (!(error instanceof TicketRefusedError)) throw error;
     // This may be a duplicate, or the worker that used the ticket may have crashed.
-    return client.acquire(resource, { owner: id });
+    return client.acquire(resource, { owner: id, atMostMs: AT_MOST_MS });
   }
 }
 
 async function postponeIfTemporary(job: Job<JobData>, error: unknown): Promise<never> {
   if (!(error instanceof FencepostError && error.isTemporary)) throw error;
+  if (job.attemptsStarted >= POSTPONED_STARTS_MAX) throw error;
   console.warn(`job ${job.data.id} is postponed: ${error.message}`);
   await job.moveToDelayed(Date.now() + POSTPONE_MS, job.token);
   throw new DelayedError();
@@ -80,5 +81,16 @@ async function postponeIfTemporary(job: Job<JobData>, error: unknown): Promise<n
 
 /** A ticket works only once, so the retry needs a new one. */
 async function keepForRetry(client: Client, job: Job<JobData>, lease: Lease): Promise<void> {
-  await job.updateData({ ...job.data, ticket: await client.detach(lease, KEEP_MS) });
+  const ticket = await client.detach(lease, KEEP_MS);
+  await releasedOnError(client, ticket, job.updateData({ ...job.data, ticket }));
+}
+
+/** Frees the lock if its ticket cannot be stored. */
+async function releasedOnError<T>(client: Client, ticket: string, stored: Promise<T>): Promise<T> {
+  try {
+    return await stored;
+  } catch (error) {
+    await client.releaseTicket(ticket).catch(console.error);
+    throw error;
+  }
 }

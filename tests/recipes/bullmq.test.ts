@@ -1,4 +1,4 @@
-// The recipe for BullMQ. No setting is shortened, so the tests run concurrently, and a killed worker takes a minute or more.
+// The recipe for BullMQ, with its default settings. The tests run concurrently, because a killed worker takes a minute or more.
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { after, describe, test, type TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { type Job, Queue, UnrecoverableError, Worker } from "bullmq";
-import { Client, NotAcquiredError } from "fencepost";
+import { Client, NotAcquiredError, type ResumeOptions } from "fencepost";
 import { MemoryCluster } from "fencepost/testing";
 import { addJob, type JobData, lockedProcessor, type Work } from "./bullmq-jobs.js";
 import { append, connection, redis } from "./bullmq-work.js";
@@ -23,8 +23,16 @@ function application(t: TestContext, client = new Client()) {
   const queue = new Queue<JobData>(randomUUID(), { connection });
   t.after(() => Promise.all([queue.close(), client.close()]));
 
-  function startWorker(changes: Partial<Work> = {}): void {
-    const worker = new Worker(queue.name, lockedProcessor(client, { ...append, ...changes }), { connection });
+  function startWorker(changes: Partial<Work> = {}, prepare?: (job: Job<JobData>) => void): void {
+    const processor = lockedProcessor(client, { ...append, ...changes });
+    const worker = new Worker<JobData>(
+      queue.name,
+      (job) => {
+        prepare?.(job);
+        return processor(job);
+      },
+      { connection },
+    );
     t.after(() => worker.close(true));
   }
 
@@ -115,6 +123,36 @@ void describe("BullMQ", { concurrency: true }, () => {
     cluster.setAvailable(true);
     await assertEnd(job, "completed");
     assert.equal((await queue.getJob(job.data.id))?.attemptsMade, 1);
+  });
+
+  test("a job whose lock stays busy fails in the end", async (t) => {
+    const { client, add, startWorker, assertEnd } = application(t);
+    const job = await add();
+    await client.resume(job.data.ticket, async () => {
+      startWorker({}, (started) => (started.attemptsStarted *= 500));
+      await until(() => job.isFailed());
+    });
+    await assertEnd(job, "failed");
+  });
+
+  test("a job that hangs loses its lock", async (t) => {
+    const { client, add, startWorker } = application(t);
+    const resume = client.resume.bind(client);
+    t.mock.method(client, "resume", (ticket: string, options?: ResumeOptions) =>
+      resume(ticket, options?.atMostMs ? { atMostMs: options.atMostMs / 200 } : {}),
+    );
+    const job = await add();
+    startWorker({ run: () => new Promise(() => undefined) });
+    await until(async () => (await client.inspect(job.data.resource)).grant === undefined);
+    assert.equal(await job.getState(), "active");
+  });
+
+  test("a new ticket that cannot be stored does not block the retry", async (t) => {
+    const { add, startWorker, assertEnd } = application(t);
+    const run = t.mock.fn<Work["run"]>((lease, id) => append.run(lease, id));
+    run.mock.mockImplementationOnce(() => Promise.reject(new Error("try again")));
+    startWorker({ run }, (job) => (job.updateData = () => Promise.reject(new Error("Redis is full"))));
+    await assertEnd(await add(), "completed");
   });
 
   test("a job that cannot be queued leaves no lock", async (t) => {
