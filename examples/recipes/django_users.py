@@ -15,6 +15,7 @@ from django_bank import FencedAdmin, holding
 USER = "users/{id}"
 User = get_user_model()
 
+# This replaces the admin of users. If you have your own, make it the base class below, in place of Django's.
 if admin.site.is_registered(User):
     admin.site.unregister(User)
 
