@@ -35,6 +35,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
@@ -116,7 +117,9 @@ public final class Driver {
     var command = new Command(fields);
     Command hold = running.getOrDefault(command.id, command);
     switch (command.text("op")) {
-      case "check" -> command.emit("checked", "ok", hold.isHeld());
+      case "check" ->
+          command.emit("checked", "ok", hold.isHeld(), "remaining_ms", hold.remaining().toMillis());
+      case "running_out" -> command.watch(hold);
       case "release" -> hold.released.countDown();
       case "cancel" -> {
         hold.changes.forEach(Thread::interrupt);
@@ -131,6 +134,12 @@ public final class Driver {
         command.thread.start();
       }
     }
+  }
+
+  private static Object[] describe(InvalidArgumentException e) {
+    return new Object[] {
+      "kind", "invalid", "field", e.field(), "message", e.getMessage(), "temporary", e.isTemporary()
+    };
   }
 
   private interface Step {
@@ -204,6 +213,7 @@ public final class Driver {
           case "observe" -> inspect(observer);
           case "occupy" ->
               finish("occupied", "token", Long.toString(memory.occupy(text("resource"))));
+          case "supersede" -> supersede();
           case "revoke" -> {
             memory.revoke(text("resource"));
             finish("revoked");
@@ -232,18 +242,9 @@ public final class Driver {
       } catch (InterruptedException e) {
         finish("cancelled");
       } catch (LeaseLostException e) {
-        finish("released", "lost", true);
+        finish("released", "lost", true, "reason", e.reason().toString());
       } catch (InvalidArgumentException e) {
-        finish(
-            "error",
-            "kind",
-            "invalid",
-            "field",
-            e.field(),
-            "message",
-            e.getMessage(),
-            "temporary",
-            e.isTemporary());
+        finish("error", describe(e));
       } catch (ClientClosedException e) {
         finish("error", "kind", "closed", "message", e.getMessage(), "temporary", e.isTemporary());
       } catch (CallFailedException e) {
@@ -277,10 +278,41 @@ public final class Driver {
             lease.holder(),
             "headers",
             lease.headers());
-        lease.onLost(loss -> emit("lost"));
+        lease.onLost(this::emitLoss);
         awaitRelease();
       }
       finish("released", "lost", false);
+    }
+
+    private void emitLoss(LeaseLostException loss) {
+      emit("lost", "reason", loss.reason().toString(), "message", loss.getMessage());
+    }
+
+    private void watch(Command hold) {
+      var announced = new CompletableFuture<Void>();
+      Runnable callback = () -> announced.thenRun(() -> emit("running_out"));
+      try {
+        if (hold.heldGroup == null) {
+          hold.leases.get(0).onRunningOut(duration("notice_ms"), callback);
+        } else {
+          hold.heldGroup.onRunningOut(duration("notice_ms"), callback);
+        }
+        emit("watching");
+        announced.complete(null);
+      } catch (InvalidArgumentException e) {
+        emit("error", describe(e));
+      }
+    }
+
+    /** The observer resumes the holder's ticket, and keeps the lock. */
+    private void supersede() throws TicketRefusedException, InterruptedException {
+      LockState state = observer.inspect(text("resource"));
+      var ticket = new JsonObject();
+      ticket.addProperty("resource", text("resource"));
+      ticket.addProperty("holder", state.holder().orElseThrow());
+      ticket.addProperty("token", state.token().orElseThrow().toString());
+      ticket.addProperty("issuer", "memory");
+      finish("occupied", "token", Long.toString(observer.resume(ticket.toString()).token()));
     }
 
     private void changeHold() {
@@ -314,7 +346,7 @@ public final class Driver {
             group.leases().stream()
                 .map(it -> Map.of("resource", it.resource(), "token", Long.toString(it.token())))
                 .toList());
-        group.onLost(loss -> emit("lost"));
+        group.onLost(this::emitLoss);
         awaitRelease();
       }
       finish("released", "lost", false);
@@ -328,7 +360,7 @@ public final class Driver {
             n -> {
               Lease lease = client.hold(text("prefix") + n, options());
               leases.add(lease);
-              lease.onLost(loss -> emit("lost"));
+              lease.onLost(this::emitLoss);
             });
         emit("held_many");
         awaitRelease();
@@ -406,6 +438,13 @@ public final class Driver {
       } catch (LeaseLostException e) {
         return false;
       }
+    }
+
+    private Duration remaining() {
+      if (heldGroup != null) {
+        return heldGroup.remaining();
+      }
+      return leases.stream().map(Lease::remaining).min(Duration::compareTo).orElse(Duration.ZERO);
     }
 
     private HoldOptions options() {

@@ -69,7 +69,10 @@ class FeaturesTest {
           cluster.revoke("scheduler"); // An operator ends the term.
         }
       } catch (LeaseLostException e) {
-        // Become a candidate again.
+        // Become a candidate again, unless the client was closed.
+        if (!e.isTemporary()) {
+          throw e;
+        }
       }
     }
     assertTrue(terms.get(0) < terms.get(1));
@@ -166,6 +169,18 @@ class FeaturesTest {
             lost.await(); // This step is stuck.
           }
         });
+  }
+
+  @Test
+  void timeToStop() throws Exception {
+    var options = HoldOptions.defaults().withTtl(Duration.ofHours(1));
+    try (Lease lease = client.hold("newsletter", options)) {
+      var stop = new CountDownLatch(1);
+      lease.onRunningOut(Duration.ofMinutes(10), stop::countDown);
+      lease.moveAtMost(Duration.ofMinutes(5)); // An outage uses up the time, too.
+      stop.await();
+      assertTrue(lease.remaining().toMinutes() > 1); // The work can finish its step.
+    }
   }
 
   @Test

@@ -135,7 +135,7 @@ final class Acquisition {
     throw ended(
         response.hasLeft()
             ? "the request was removed from the queue"
-            : Lease.describe(response.getEnded()));
+            : Loss.of(response.getEnded()).description());
   }
 
   /** Retries differ only in their number. With another wait, the node would refuse the id. */
@@ -181,7 +181,7 @@ final class Acquisition {
         return Optional.empty();
       }
       if (!outcome.hasRenewed()) {
-        throw ended(Lease.describe(outcome.getEnded()));
+        throw ended(Loss.of(outcome.getEnded()).description());
       }
       var validity = new Interval(reply.sent(), outcome.getRenewed().getLeaseMs());
       if (validity.safeMs() > 0) {

@@ -44,6 +44,7 @@ final class Calls {
   final long timeoutMs;
   final Threads threads;
   final Warnings warnings;
+  final Stalls stalls;
   final Router router;
   final Members members;
   final RetryBudget budget = new RetryBudget();
@@ -72,6 +73,7 @@ final class Calls {
   Calls(ClientOptions options, List<String> endpoints, Channels channels) {
     timeoutMs = options.timeoutMs;
     wallClock = options.wallClock;
+    stalls = new Stalls(wallClock);
     singleCalls = options.singleCalls;
     threads = new Threads(options.threadFactory);
     warnings = new Warnings(threads);

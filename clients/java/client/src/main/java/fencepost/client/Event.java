@@ -89,7 +89,10 @@ public final class Event {
     return node;
   }
 
-  /** Returns the cause of a loss, a failure or a cancellation, and otherwise null. */
+  /**
+   * Returns the cause of a loss, a failure or a cancellation, and otherwise null. For LOST, it is a
+   * {@link LeaseLostException}, which has the reason.
+   */
   public Throwable error() {
     return error;
   }

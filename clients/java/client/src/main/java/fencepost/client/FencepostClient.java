@@ -309,7 +309,10 @@ public final class FencepostClient implements AutoCloseable {
     return elect(resource, HoldOptions.defaults());
   }
 
-  /** Like {@link #elect(String)}, with options. It ignores their wait. */
+  /**
+   * Like {@link #elect(String)}, with options. It ignores their wait, so that you can share them
+   * with other holds.
+   */
   public Lease elect(String resource, HoldOptions options) throws InterruptedException {
     required("options", options);
     Thread caller = Thread.currentThread();

@@ -66,10 +66,10 @@ public final class HoldOptions {
    * Limits work that hangs: this long after the grant, the lease is lost, and 100 ms later it is
    * released. It lowers the default TTL. If you choose a TTL, the client renews the lease only
    * while it would expire before then. For several resources, the time counts from the last grant.
-   * It must not be shorter than the minimum.
+   * It must be at least 1 ms, and not shorter than the minimum.
    */
   public HoldOptions withAtMost(Duration atMost) {
-    long ms = Limits.check("atMost", atMost, 0, Limits.FOREVER_MS);
+    long ms = Limits.check("atMost", atMost, 1, Limits.FOREVER_MS);
     return new HoldOptions(ttlMs, waitMs, atLeastMs, ms, timeoutMs, owner);
   }
 

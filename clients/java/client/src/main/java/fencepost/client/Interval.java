@@ -6,9 +6,14 @@ record Interval(Moment start, long lengthMs) {
     return lengthMs - start.elapsedMs();
   }
 
-  /** Returns how much longer a holder may rely on a lease. The margin is time to notify it. */
+  /** Returns how much longer a holder may rely on a lease. */
   long safeMs() {
-    return remainingMs() - Math.min(lengthMs / 20, 100);
+    return remainingMs() - marginMs(lengthMs);
+  }
+
+  /** Returns the time to notify a holder before its lease expires. */
+  static long marginMs(long ttlMs) {
+    return Math.min(ttlMs / 20, 100);
   }
 
   boolean endsBefore(Interval other) {

@@ -8,8 +8,6 @@ import fencepost.client.Event.Kind;
 import fencepost.guard.FencingTokens;
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
-import fencepost.v1.IssuerOuterClass.Ended;
-import fencepost.v1.IssuerOuterClass.EndedHow;
 import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
@@ -47,6 +45,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   final transient RenewItem grant;
   final transient long ttlMs;
+  final transient Renewer renewer;
 
   /** The thread that has acquired the lease. */
   final transient Thread caller;
@@ -63,7 +62,6 @@ public final class Lease implements AutoCloseable, FencingTokens {
   transient volatile List<CleanupJob> queueCleanup = List.of();
 
   private final transient Calls calls;
-  private final transient Renewer renewer;
   private final transient Cleanup cleanup;
   private final transient long timeoutMs;
   private final transient long failureWaitMs;
@@ -80,6 +78,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
   private transient Interval limit;
   private transient boolean hasLoweredTtl;
 
+  /** The client's {@link Stalls} at the start of the validity. */
+  private transient long earlierStallsMs;
+
   /** The end of the minimum hold. A step of the wall clock must not shorten it. */
   private transient Deadline keepUntil = Deadline.after(0);
 
@@ -93,7 +94,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
   private transient long cleanupMs;
   private transient long acquiredNanos;
   private transient CleanupJob job;
-  private transient String lossReason;
+  private transient Loss loss;
   private transient boolean closed;
 
   Lease(Hold hold, ResponseHeader header, RenewItem grant, HoldOptions options, Interval validity) {
@@ -105,6 +106,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
     failureWaitMs = hold.failureWaitMs;
     this.grant = grant;
     this.validity = validity;
+    earlierStallsMs = calls.stalls.totalMs();
     resource = grant.getResource();
     token = Long.toString(grant.getToken());
     holder = grant.getHolder();
@@ -155,10 +157,10 @@ public final class Lease implements AutoCloseable, FencingTokens {
   public void check() {
     synchronized (state) {
       if (!isHeld()) {
-        String end = detachment == Detachment.NONE ? "it was released" : "it was detached";
+        Loss end = detachment == Detachment.NONE ? Loss.RELEASED : Loss.DETACHED;
         throw new LeaseLostException(
-            resource(),
-            lossReason == null ? end : lossReason,
+            resource,
+            loss == null ? end : loss,
             renewalFailure != null && renewalFailure.isOutage());
       }
     }
@@ -170,17 +172,39 @@ public final class Lease implements AutoCloseable, FencingTokens {
    */
   public void onLost(Consumer<? super LeaseLostException> callback) {
     required("callback", callback);
-    String reason;
+    Loss known;
     synchronized (state) {
       if (isHeld()) {
         callbacks.add(callback);
         return;
       }
-      reason = lossReason;
+      known = loss;
     }
-    if (reason != null && !report(callback, reason)) {
-      callback.accept(new LeaseLostException(resource, reason));
+    if (known != null && !report(callback, known)) {
+      callback.accept(new LeaseLostException(resource, known));
     }
+  }
+
+  /**
+   * Returns the time until the lease is lost if no renewal succeeds, or until its maximum if that
+   * is earlier. It is zero once the lease is lost or closed. It reads the clock and makes no call.
+   */
+  public Duration remaining() {
+    long ms = untilLossMs();
+    return Duration.ofMillis(ms == Limits.FOREVER_MS ? 0 : ms);
+  }
+
+  /**
+   * Runs the callback once on another thread when less than the notice {@linkplain #remaining
+   * remains} or the lease is lost, or now if that is so already. Use it to stop work that no guard
+   * checks. The renewals continue. The callback does not run after a close or a detach in time.
+   *
+   * @param notice from zero to a little less than the two thirds of the TTL that remain at each
+   *     renewal; half the TTL is always valid
+   * @return a handle that cancels the callback
+   */
+  public Notice onRunningOut(Duration notice, Runnable callback) {
+    return Notice.register(List.of(this), notice, callback);
   }
 
   /**
@@ -306,7 +330,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
         throw new ClientClosedException(); // Closing the client has begun to release the grant.
       }
       if (!outcome.hasRenewed()) {
-        throw new LeaseLostException(resource, describe(outcome.getEnded()));
+        throw new LeaseLostException(resource, Loss.of(outcome.getEnded()));
       }
       detachment = Detachment.DONE;
       renewer.remove(this);
@@ -325,7 +349,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
    * <p>It waits for up to the hold's timeout, but only 250 ms on an interrupted thread or in a
    * cancelled gRPC context. If no node has answered by then, the client retries in the background.
    *
-   * @throws LeaseLostException if the lease was lost or revoked before this call
+   * @throws LeaseLostException if the lease was lost, revoked or taken over before this call
    */
   @Override
   public void close() {
@@ -397,11 +421,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   private void checkEnd() {
     synchronized (state) {
-      // An expiry came after the lease was closed. A revocation may have come at any time since the
-      // last renewal.
-      if (lossReason != null || job.ended.getHow() == EndedHow.ENDED_HOW_REVOKED) {
-        throw new LeaseLostException(
-            resource, lossReason == null ? describe(job.ended) : lossReason);
+      Loss end = loss == null ? Loss.of(job.ended) : loss;
+      if (loss != null || end.isEviction()) {
+        throw new LeaseLostException(resource, end);
       }
     }
   }
@@ -475,25 +497,28 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** Reads the clock, and records a loss if it finds one. */
   boolean isHeld() {
     synchronized (state) {
-      if (closed || lossReason != null) {
+      if (closed || loss != null) {
         return false;
       }
       boolean expiring = validity.safeMs() <= 0;
       if (limit.remainingMs() <= 0 || (expiring && !validity.endsBefore(limit))) {
-        lose("its time limit has passed");
+        lose(Loss.MAXIMUM_HOLD);
       } else if (expiring) {
-        CallFailedException failure = renewalFailure;
-        lose("it was not renewed in time" + (failure == null ? "" : ": " + failure.getMessage()));
+        lose(Loss.notRenewed(renewalFailure, calls.stalls.totalMs() - earlierStallsMs, ttlMs));
       } else if (!clusterId.equals(calls.cluster.id())) {
-        lose("the cluster was formed anew");
+        lose(Loss.NEW_CLUSTER);
       }
-      return lossReason == null;
+      return loss == null;
     }
   }
 
-  long untilExpiryMs() {
+  /** Returns 0 after a loss, and FOREVER_MS after another end. */
+  long untilLossMs() {
     synchronized (state) {
-      return isHeld() ? validity.safeMs() : Limits.FOREVER_MS;
+      if (isHeld()) {
+        return Math.max(Math.min(validity.safeMs(), limit.remainingMs()), 0);
+      }
+      return loss == null ? Limits.FOREVER_MS : 0;
     }
   }
 
@@ -510,10 +535,12 @@ public final class Lease implements AutoCloseable, FencingTokens {
     synchronized (state) {
       var next = new Interval(sent, outcome.getRenewed().getLeaseMs());
       if (!outcome.hasRenewed()) {
-        lose(describe(outcome.getEnded()));
+        lose(Loss.of(outcome.getEnded()));
       } else if (isHeld() && sent.nanos() - validity.start().nanos() > 0) {
         Interval previous = validity;
         validity = next;
+        // A stall while the response was on its way has used up a part of the new validity.
+        earlierStallsMs = Math.max(earlierStallsMs, calls.stalls.totalMs() - sent.elapsedMs());
         renewalFailure = null;
         emitRenewal(previous, null);
       }
@@ -546,11 +573,11 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   /** Emits the last event, if the lease has ended. */
   private void emitEnd() {
-    if (emitsEvents && (closed || lossReason != null)) {
+    if (emitsEvents && (closed || loss != null)) {
       try {
-        var loss = lossReason == null ? null : new LeaseLostException(resource, lossReason);
+        var error = loss == null ? null : new LeaseLostException(resource, loss);
         Kind kind = loss == null ? Kind.RELEASED : Kind.LOST;
-        calls.events.ofLease(kind, this, System.nanoTime() - acquiredNanos, loss);
+        calls.events.ofLease(kind, this, System.nanoTime() - acquiredNanos, error);
         emitsEvents = false;
       } catch (OutOfMemoryError e) {
         // Closing must work with a full heap. The next tick, or giveUp, tries again.
@@ -564,7 +591,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
       if (isHeld()) {
         calls.warnings.add(
             "the holder of " + resource + " has outlasted the shutdown; its lock will expire");
-        lose(LeaseLostException.SHUTDOWN_OVER);
+        lose(Loss.SHUTDOWN_OVER);
       }
       if (closed) {
         giveUp();
@@ -580,10 +607,11 @@ public final class Lease implements AutoCloseable, FencingTokens {
     }
   }
 
-  void lose(String reason) {
+  void lose(Loss cause) {
     synchronized (state) {
-      if (!closed && lossReason == null) {
-        lossReason = reason;
+      if (!closed && loss == null) {
+        loss = cause;
+        renewer.wake(); // for the notices
         notifyHolder();
       }
     }
@@ -591,23 +619,13 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   private void notifyHolder() {
     emitEnd();
-    while (lossReason != null && !callbacks.isEmpty() && report(callbacks.get(0), lossReason)) {
+    while (loss != null && !callbacks.isEmpty() && report(callbacks.get(0), loss)) {
       callbacks.remove(0);
     }
   }
 
-  private boolean report(Consumer<? super LeaseLostException> callback, String reason) {
-    var loss = new LeaseLostException(resource, reason);
-    return calls.threads.tryCallback(() -> callback.accept(loss));
-  }
-
-  static String describe(Ended ended) {
-    return switch (ended.getHow()) {
-      case ENDED_HOW_RELEASED -> "it was released";
-      case ENDED_HOW_EXPIRED -> "it has expired";
-      case ENDED_HOW_REVOKED -> "it was revoked";
-      case ENDED_HOW_SUPERSEDED -> "its holder has acquired it again";
-      default -> "the cluster does not know the grant";
-    };
+  private boolean report(Consumer<? super LeaseLostException> callback, Loss cause) {
+    var error = new LeaseLostException(resource, cause);
+    return calls.threads.tryCallback(() -> callback.accept(error));
   }
 }

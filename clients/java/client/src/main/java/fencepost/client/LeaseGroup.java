@@ -74,10 +74,20 @@ public final class LeaseGroup implements AutoCloseable, FencingTokens {
     }
   }
 
+  /** Returns the shortest {@link Lease#remaining} of the leases. */
+  public Duration remaining() {
+    return leases.stream().map(Lease::remaining).min(Duration::compareTo).orElseThrow();
+  }
+
+  /** Like {@link Lease#onRunningOut}: runs the callback once, for the first lease that runs out. */
+  public Notice onRunningOut(Duration notice, Runnable callback) {
+    return Notice.register(leases, notice, callback);
+  }
+
   /**
    * Releases all locks, as {@link Lease#close} does.
    *
-   * @throws LeaseLostException if any lease was lost or revoked before this call
+   * @throws LeaseLostException if any lease was lost, revoked or taken over before this call
    */
   @Override
   public void close() {

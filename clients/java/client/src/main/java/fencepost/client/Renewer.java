@@ -29,11 +29,13 @@ final class Renewer {
   /** Timers do not count a suspend, so the thread reads the clock at least this often. */
   static final long TICK_MS = 100;
 
-  /** When to look again at a lease whose renewal may not have found a thread. */
+  /** When to look again at a renewal or a notice that may not have found a thread. */
   private static final long RETRY_MS = 20;
 
-  private static final String REVOKED = "it was revoked";
   private static final int RENEW_ITEMS_MAX = 400;
+
+  /** The callbacks of {@link Lease#onRunningOut} that have not run yet. */
+  final Set<Notice> notices = ConcurrentHashMap.newKeySet();
 
   private final Calls calls;
   private final Cleanup cleanup;
@@ -73,7 +75,7 @@ final class Renewer {
     }
     leases.add(lease);
     if (revoked.remove(lease.token())) {
-      lease.lose(REVOKED);
+      lease.lose(Loss.REVOKED);
     }
     if (lease.untilRenewalMs() < TICK_MS) {
       wake();
@@ -85,7 +87,7 @@ final class Renewer {
     leases.stream()
         .filter(lease -> lease.token() == token)
         .findAny()
-        .ifPresentOrElse(lease -> lease.lose(REVOKED), () -> revoked.add(token));
+        .ifPresentOrElse(lease -> lease.lose(Loss.REVOKED), () -> revoked.add(token));
   }
 
   void remove(Lease lease) {
@@ -96,10 +98,14 @@ final class Renewer {
     LockSupport.unpark(timer);
   }
 
+  boolean tryCallback(Runnable callback) {
+    return calls.threads.tryCallback(callback);
+  }
+
   /** Ends all leases, notifies their holders, and refuses new leases. */
   synchronized void stop() {
     stopped = true;
-    leases.forEach(lease -> lease.lose(LeaseLostException.CLIENT_CLOSED));
+    leases.forEach(lease -> lease.lose(Loss.CLIENT_CLOSED));
     wake();
   }
 
@@ -132,10 +138,10 @@ final class Renewer {
   }
 
   private void run() {
-    while (!closed || !leases.isEmpty()) {
+    while (!closed || !leases.isEmpty() || !notices.isEmpty()) {
       long sleepMs = TICK_MS;
       try {
-        sleepMs = tickLeases();
+        sleepMs = Math.min(tickLeases(), tickNotices());
       } catch (RuntimeException | Error e) {
         // A report would need memory too. A lease that is not renewed in time is reported as lost.
       }
@@ -151,6 +157,7 @@ final class Renewer {
       } catch (RuntimeException | Error e) {
         // The next tick tries again.
       }
+      calls.stalls.noteSleep(sleepMs);
       Thread.interrupted(); // An interrupt by the application would end each sleep.
       LockSupport.parkNanos(MILLISECONDS.toNanos(Math.max(sleepMs, 1)));
     }
@@ -167,6 +174,16 @@ final class Renewer {
     }
     if (due) {
       startRenewals();
+    }
+    return sleepMs;
+  }
+
+  /** Returns the time until the next notice. */
+  private long tickNotices() {
+    long sleepMs = TICK_MS;
+    for (Notice notice : notices) {
+      long untilMs = notice.tick();
+      sleepMs = Math.min(sleepMs, untilMs <= 0 ? RETRY_MS : untilMs);
     }
     return sleepMs;
   }

@@ -130,7 +130,8 @@ record Rpc<Q, R>(
         null,
         StatusProto.toStatusRuntimeException(
             com.google.rpc.Status.newBuilder().addDetails(details).build()));
-    Lease.describe(RenewOutcome.getDefaultInstance().getEnded());
+    Loss.of(RenewOutcome.getDefaultInstance().getEnded());
+    Loss.notRenewed(null, 1, 1);
   }
 
   private static <M extends Message> void roundTrip(

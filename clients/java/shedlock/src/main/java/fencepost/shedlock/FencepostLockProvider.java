@@ -35,6 +35,9 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
   private static final Duration TTL_MIN = Duration.ofMillis(100);
   private static final Duration TTL_MAX = Duration.ofHours(24);
 
+  /** ShedLock runs a task even if its time is already over, but a hold refuses a maximum of 0. */
+  private static final Duration AT_MOST_MIN = Duration.ofMillis(1);
+
   private final FencepostClient client;
 
   /** Creates a provider. Close the client only after all tasks have ended. */
@@ -72,7 +75,10 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
     Duration atLeast = restAtLeast(configuration, now);
     Duration atMost =
         rest(now, configuration.getLockAtMostUntil(), configuration.getLockAtMostFor());
-    var options = HoldOptions.defaults().withTtl(ttl).withAtMost(atMost);
+    var options =
+        HoldOptions.defaults()
+            .withTtl(ttl)
+            .withAtMost(Collections.max(List.of(AT_MOST_MIN, atMost)));
     try {
       Lease lease =
           client.hold(

@@ -73,8 +73,10 @@ final class ThreadLocks {
         "a task has entered one of several held locks again, possibly "
             + outer.name
             + "; pass the name of its lock to FencepostLockProvider.current";
-    if (outer.isLost()) {
-      throw new IllegalStateException("the lock " + outer.name + " is lost, and " + problem);
+    try {
+      outer.lease.check();
+    } catch (LeaseLostException e) {
+      throw new IllegalStateException("the lock " + outer.name + " is lost, and " + problem, e);
     }
     if (!outer.warned) {
       outer.warned = true;

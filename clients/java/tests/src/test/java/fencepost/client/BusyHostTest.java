@@ -46,7 +46,7 @@ class BusyHostTest {
 
   private void assertRenewed(Lease lease) throws InterruptedException {
     cluster.advanceMinutes(30);
-    eventually(() -> lease.untilExpiryMs() > 40 * 60_000);
+    eventually(() -> lease.remaining().toMinutes() > 40);
     lease.check();
   }
 

@@ -91,7 +91,7 @@ class EndpointTest {
     answer = new CompletableFuture<>();
     freeze(cluster.lastNode(AcquireRequest.class));
     cluster.advanceMinutes(30);
-    eventually(() -> lease.untilExpiryMs() > 40 * 60_000);
+    eventually(() -> lease.remaining().toMinutes() > 40);
   }
 
   @Test

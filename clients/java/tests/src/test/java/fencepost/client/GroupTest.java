@@ -125,8 +125,8 @@ class GroupTest {
     LeaseGroup group = client.holdAll(List.of("a", "b", "c"), LONG);
     var losses = new AtomicInteger();
     group.onLost(loss -> losses.incrementAndGet());
-    group.lease("a").lose("it was revoked");
-    group.lease("b").lose("it was revoked");
+    group.lease("a").lose(Loss.REVOKED);
+    group.lease("b").lose(Loss.REVOKED);
     cluster.advanceMinutes(30);
     eventually(() -> losses.get() > 0 && !cluster.requests(RenewRequest.class).isEmpty());
     assertThrows(LeaseLostException.class, group::check);

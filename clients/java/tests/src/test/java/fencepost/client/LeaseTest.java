@@ -8,13 +8,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
-import fencepost.v1.IssuerOuterClass.Ended;
-import fencepost.v1.IssuerOuterClass.EndedHow;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
-import fencepost.v1.IssuerOuterClass.ReleaseResponse;
-import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
-import fencepost.v1.IssuerOuterClass.RenewResponse;
 import io.grpc.Context;
 import io.grpc.Status;
 import java.io.IOException;
@@ -53,7 +48,7 @@ class LeaseTest {
                 ? FakeCluster.error(Status.FAILED_PRECONDITION, Map.of())
                 : null);
     cluster.advanceMinutes(30);
-    eventually(() -> leases.stream().allMatch(lease -> lease.untilExpiryMs() > 40 * 60_000));
+    eventually(() -> leases.stream().allMatch(lease -> lease.remaining().toMinutes() > 40));
     List<RenewRequest> renewals = cluster.requests(RenewRequest.class);
     assertEquals(400, renewals.stream().mapToInt(RenewRequest::getItemsCount).max().orElseThrow());
     assertTrue(
@@ -75,25 +70,12 @@ class LeaseTest {
                 ? FakeCluster.error(Status.PERMISSION_DENIED, Map.of())
                 : null);
     cluster.advanceMinutes(30);
-    eventually(() -> others.stream().allMatch(lease -> lease.untilExpiryMs() > 40 * 60_000));
+    eventually(() -> others.stream().allMatch(lease -> lease.remaining().toMinutes() > 40));
     eventually(() -> denied.renewalFailure != null);
     cluster.advanceMinutes(40);
     others.forEach(Lease::check);
     String loss = assertThrows(LeaseLostException.class, denied::check).getMessage();
     assertTrue(loss.contains("PERMISSION_DENIED"), loss);
-  }
-
-  @Test
-  void lastCallReportsRevocation() throws Exception {
-    var revoked = Ended.newBuilder().setHow(EndedHow.ENDED_HOW_REVOKED);
-    cluster.on(ReleaseRequest.class, request -> ReleaseResponse.newBuilder().setEnded(revoked));
-    assertThrows(LeaseLostException.class, client.hold("r", HOUR)::close);
-    Lease lease = client.hold("s", HOUR);
-    cluster.on(
-        RenewRequest.class,
-        request ->
-            RenewResponse.newBuilder().addOutcomes(RenewOutcome.newBuilder().setEnded(revoked)));
-    assertThrows(LeaseLostException.class, () -> lease.closeAfter(Duration.ofMinutes(1)));
   }
 
   @Test
@@ -114,13 +96,33 @@ class LeaseTest {
   }
 
   @Test
+  void claimedLeaseCountsFromTheClaim() throws Exception {
+    cluster.script =
+        call -> {
+          if (call.request() instanceof AcquireRequest request) {
+            var response = cluster.acquire(request);
+            response.getGrantedBuilder().setAfterWait(true).setLeaseMs(2_000);
+            return response;
+          }
+          if (call.request() instanceof RenewRequest request) {
+            var response = cluster.renew(request);
+            cluster.advanceMinutes(2);
+            return response;
+          }
+          return null;
+        };
+    Lease lease = client.hold("r", HOUR.withWait(Duration.ofHours(1)));
+    assertTrue(lease.remaining().toMinutes() < 58, lease.remaining()::toString);
+  }
+
+  @Test
   void suspendIsReportedEvenIfAnotherCallbackBlocks() throws Exception {
     Lease lease = client.hold("r", HOUR);
     var lost = new CompletableFuture<LeaseLostException>();
     lease.onLost(loss -> lost.join());
     lease.onLost(lost::complete);
     cluster.advanceMinutes(60);
-    assertEquals("the lock on r is lost: it was not renewed in time", lost.get().getMessage());
+    assertEquals(LeaseLostException.Reason.NOT_RENEWED, lost.get().reason());
     var late = new CompletableFuture<LeaseLostException>();
     lease.onLost(late::complete);
     assertEquals(lost.get().getMessage(), late.get().getMessage());

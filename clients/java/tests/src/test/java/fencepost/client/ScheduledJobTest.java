@@ -38,6 +38,7 @@ class ScheduledJobTest {
   void badLimitsNameTheirField() {
     assertEquals("atLeast", invalidField(() -> JOB.withAtLeast(Duration.ofMillis(99))));
     assertEquals("atLeast", invalidField(() -> JOB.withAtLeast(Duration.ofHours(25))));
+    assertEquals("atMost", invalidField(() -> HoldOptions.defaults().withAtMost(Duration.ZERO)));
     assertEquals("atMost", invalidField(() -> client.hold("r", JOB.withAtMost(MINUTE))));
     assertEquals(List.of(), cluster.calls);
   }
@@ -74,7 +75,7 @@ class ScheduledJobTest {
   @Test
   void lostLeaseKeepsItsMinimum() throws Exception {
     Lease lease = client.hold("r", JOB);
-    lease.lose("a test says so");
+    lease.lose(Loss.REVOKED);
     assertThrows(LeaseLostException.class, lease::close);
     assertTrue(cluster.isLocked("r"));
   }

@@ -104,10 +104,13 @@ class SerializationTest {
   }
 
   @Test
-  void copyOfAnOrdinaryLossIsTemporary() throws Exception {
+  void copyOfAnOrdinaryLossIsTemporaryAndHasItsReason() throws Exception {
     Lease lost = client.hold("lost");
-    lost.lose("it was revoked");
-    assertTrue(copy(LeaseLostException.class, lost::check).isTemporary());
+    lost.lose(Loss.REVOKED);
+    LeaseLostException loss = copy(LeaseLostException.class, lost::check);
+    assertTrue(loss.isTemporary());
+    assertEquals(LeaseLostException.Reason.REVOKED, loss.reason());
+    assertEquals("REVOKED", jackson.valueToTree(loss).path("reason").asText());
   }
 
   @Test

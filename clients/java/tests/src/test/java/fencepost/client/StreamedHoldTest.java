@@ -175,7 +175,7 @@ class StreamedHoldTest {
     waitOn(stream, FakeCluster.SILENCE);
     stream.frozen = true;
     cluster.advanceMinutes(30);
-    eventually(() -> lease.untilExpiryMs() > 40 * 60_000);
+    eventually(() -> lease.remaining().toMinutes() > 40);
     assertTrue(stream.requests.stream().noneMatch(PipelineRequest::hasRenew));
   }
 

@@ -160,7 +160,11 @@ class CurrentTokenTest {
 
   @Test
   void reentryOfLostOuterLockGetsNoInnerToken() {
-    Runnable again = () -> assertRefused("outer is lost", FencepostLockProvider::current);
+    Runnable again =
+        () -> {
+          assertRefused("outer is lost", FencepostLockProvider::current);
+          assertLost(FencepostLockProvider::current);
+        };
     runAndLose(
         "outer",
         () -> {

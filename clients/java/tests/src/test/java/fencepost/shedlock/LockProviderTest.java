@@ -120,6 +120,12 @@ class LockProviderTest {
   }
 
   @Test
+  void taskWhoseTimeIsOverStillGetsItsLock() throws Exception {
+    lock(Duration.ZERO, Duration.ZERO).unlock();
+    assertFalse(cluster.isLocked("r"));
+  }
+
+  @Test
   void expiredLockCannotBeExtended() throws Exception {
     SimpleLock lock = lock(Duration.ofMillis(2), Duration.ZERO);
     Thread.sleep(3);
