@@ -5,7 +5,10 @@
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -167,6 +170,11 @@ impl Proxy {
         self.link.requests.lock().unwrap().bytes_carried
     }
 
+    /// How often the target has responded to new requests on a connection. Requests that are sent together count once.
+    pub fn round_trips(&self) -> u64 {
+        self.link.requests.lock().unwrap().round_trips
+    }
+
     fn change(&self, change: impl FnOnce(&mut Faults)) {
         self.link.faults.send_modify(change);
     }
@@ -196,6 +204,7 @@ struct RequestTraffic {
     connections: usize,
     first_bytes: Vec<u8>,
     bytes_carried: u64,
+    round_trips: u64,
     /// When a slow link will have sent its queue.
     busy_until: Option<Instant>,
 }
@@ -216,6 +225,7 @@ impl Link {
                 link: Arc::clone(&self),
                 disconnects,
                 forgets,
+                awaits_response: AtomicBool::new(false),
             };
             connections.spawn(connection.run(caller));
             while connections.try_join_next().is_some() {}
@@ -253,6 +263,8 @@ struct Connection {
     disconnects: u32,
     /// The same for [`Faults::forgets`].
     forgets: u32,
+    /// Whether a request was received after the last response was delivered.
+    awaits_response: AtomicBool,
 }
 
 /// The bytes of one read. No bytes mean the end of the stream.
@@ -307,7 +319,10 @@ impl Connection {
             let count = stream.read(&mut buffer).await.unwrap_or(0);
             let bytes = buffer[..count].to_vec();
             let sent_at = match direction {
-                Direction::Requests => self.link.enqueue(&bytes).await,
+                Direction::Requests => {
+                    self.awaits_response.store(true, Ordering::Relaxed);
+                    self.link.enqueue(&bytes).await
+                }
                 Direction::Responses => Instant::now(),
             };
             let due = sent_at + self.link.delay();
@@ -327,6 +342,8 @@ impl Connection {
             self.wait_for_arrival(direction, due).await;
             if direction == Direction::Requests {
                 self.link.requests.lock().unwrap().bytes_carried += bytes.len() as u64;
+            } else if self.awaits_response.swap(false, Ordering::Relaxed) {
+                self.link.requests.lock().unwrap().round_trips += 1;
             }
             if stream.write_all(&bytes).await.is_err() {
                 return;
