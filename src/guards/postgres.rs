@@ -3,12 +3,15 @@
 //! PostgreSQL treats READ UNCOMMITTED as READ COMMITTED. At REPEATABLE READ and SERIALIZABLE, a statement
 //! fails with 40001 if a row or a mark changed since the transaction's snapshot: run the transaction again.
 
+use std::collections::HashSet;
+
+use fencepost_core::sequencer::Sequencer;
 use sqlx::{Arguments as _, PgConnection, Postgres, error::BoxDynError, postgres::PgArguments};
 
 use super::enforcement;
 use super::sql::{
-    Cells, Column, ColumnClass, Driver, Identifier, SqlDatabase, SqlError, Statement, Syntax,
-    TableInfo, TableName, Upsert, by_index, impl_statements, query,
+    Cells, Column, ColumnClass, Driver, Identifier, MarksTable, SqlDatabase, SqlError, Statement,
+    Syntax, TableInfo, TableName, Upsert, by_index, impl_statements, query, upsert_marks,
 };
 
 impl SqlDatabase for Postgres {}
@@ -81,6 +84,30 @@ impl Driver for Postgres {
              );\n",
             table.quoted::<Self>()
         )
+    }
+
+    /// With arrays, groups of all sizes share one prepared statement.
+    async fn raise_together<'s>(
+        connection: &mut PgConnection,
+        marks: &MarksTable,
+        group: &[&'s Sequencer],
+    ) -> Result<Vec<&'s Sequencer>, SqlError> {
+        let resources: Vec<_> = group.iter().map(|each| each.resource.as_str()).collect();
+        let issuers: Vec<_> = group.iter().map(|each| each.issuer.as_str()).collect();
+        let tokens: Vec<_> = group.iter().map(|each| each.token.as_i64()).collect();
+        let mut sql = upsert_marks::<Self>(marks, |sql| {
+            sql.push("SELECT resource, issuer, token FROM unnest(");
+            sql.bind(resources).push(", ").bind(issuers).push(", ");
+            sql.bind(tokens).push(
+                ") WITH ORDINALITY AS presented (resource, issuer, token, position) ORDER BY position",
+            );
+        });
+        sql.push(" RETURNING CAST(\"resource\" AS text)");
+        let rows = query(connection, sql).await?;
+        let raised: HashSet<_> = rows.into_iter().flatten().flatten().collect();
+        let mut rest = group.to_vec();
+        rest.retain(|each| !raised.contains(each.resource.as_str()));
+        Ok(rest)
     }
 }
 

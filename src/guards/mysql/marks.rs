@@ -19,7 +19,7 @@ pub(super) const OLD_SNAPSHOT: SqlError = SqlError::Isolation {
 
 /// The same, detected by the server, which does not report the isolation level. It has rolled the transaction
 /// back.
-const SNAPSHOT_REFUSED: SqlError = SqlError::Isolation {
+pub(super) const SNAPSHOT_REFUSED: SqlError = SqlError::Isolation {
     level: "REPEATABLE READ or SERIALIZABLE",
     reason: "the mark has changed since the transaction's snapshot, which dates from its first read, or at \
              SERIALIZABLE from its first statement, so that it would read data that has been overwritten \
@@ -99,7 +99,10 @@ async fn raise_with_server_check(
 }
 
 /// Runs a statement without parameters and returns the number of affected rows.
-async fn rows_affected(connection: &mut MySqlConnection, sql: String) -> Result<u64, SqlError> {
+pub(super) async fn rows_affected(
+    connection: &mut MySqlConnection,
+    sql: String,
+) -> Result<u64, SqlError> {
     let done = sqlx::raw_sql(AssertSqlSafe(sql))
         .execute(connection)
         .await?;
@@ -150,7 +153,7 @@ async fn raise_in_steps(
 }
 
 /// A string as a hexadecimal literal.
-fn hex_literal(text: &str) -> String {
+pub(super) fn hex_literal(text: &str) -> String {
     let mut literal = String::from("x'");
     for byte in text.bytes() {
         let _ = write!(literal, "{byte:02x}");

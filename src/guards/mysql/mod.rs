@@ -6,6 +6,7 @@
 //! matches any unique key. It is used only for the table of marks, which has one key.
 
 mod catalogue;
+mod group;
 mod marks;
 mod snapshots;
 
@@ -105,6 +106,21 @@ impl Driver for MySql {
         sequencer: &Sequencer,
     ) -> Result<bool, SqlError> {
         marks::raise(connection, marks, sequencer).await
+    }
+
+    async fn raise_together<'s>(
+        connection: &mut MySqlConnection,
+        marks: &MarksTable,
+        group: &[&'s Sequencer],
+    ) -> Result<Vec<&'s Sequencer>, SqlError> {
+        match group::raise(connection, marks, group).await {
+            Ok(true) => Ok(Vec::new()),
+            Ok(false) => Ok(group.to_vec()),
+            Err(error) => Err(snapshots::map_snapshot_error(
+                error,
+                marks::SNAPSHOT_REFUSED,
+            )),
+        }
     }
 
     fn raise_error(_table: &TableName) -> SqlError {

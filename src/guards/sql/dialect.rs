@@ -129,6 +129,18 @@ pub(crate) trait Driver: Syntax {
         raise_on_conflict::<Self>(connection, marks, sequencer)
     }
 
+    /// Raises the marks of different resources in this order, with few round trips. Returns the sequencers whose marks
+    /// it has not raised: the caller presents those one by one, which also names a refusal. By default these are all,
+    /// for a database without round trips.
+    fn raise_together<'s>(
+        connection: &mut Self::Connection,
+        marks: &MarksTable,
+        group: &[&'s Sequencer],
+    ) -> impl Future<Output = Result<Vec<&'s Sequencer>, SqlError>> + Send {
+        let _ = (connection, marks);
+        std::future::ready(Ok(group.to_vec()))
+    }
+
     /// The error for a mark that allows a token but could not be raised to it.
     fn raise_error(table: &TableName) -> SqlError {
         table.unfit("its mark allows this token, but could not be raised; a trigger may prevent it")
@@ -142,21 +154,33 @@ async fn raise_on_conflict<DB: Driver>(
     marks: &MarksTable,
     sequencer: &Sequencer,
 ) -> Result<bool, SqlError> {
+    let sql = upsert_marks::<DB>(marks, |sql| {
+        sql.push("VALUES (");
+        sql.bind_text(sequencer.resource.as_str()).push(", ");
+        sql.bind_text(sequencer.issuer.as_str()).push(", ");
+        sql.bind_integer(sequencer.token.as_i64()).push(")");
+    });
+    Ok(DB::execute(connection, sql).await? > 0)
+}
+
+/// That statement, for the rows of resource, issuer and token that `rows` appends.
+pub(crate) fn upsert_marks<DB: Driver>(
+    marks: &MarksTable,
+    rows: impl FnOnce(&mut Statement<DB>),
+) -> Statement<DB> {
     let table = &marks.table;
     let own = quoted::<DB>(table.table.name());
     let passes = comparison(&marks.rules);
     let mut sql = Statement::<DB>::new("INSERT INTO ");
     sql.push(&table.quoted::<DB>());
-    sql.push(" (\"resource\", \"issuer\", \"token\") VALUES (");
-    sql.bind_text(sequencer.resource.as_str()).push(", ");
-    sql.bind_text(sequencer.issuer.as_str()).push(", ");
-    sql.bind_integer(sequencer.token.as_i64());
+    sql.push(" (\"resource\", \"issuer\", \"token\") ");
+    rows(&mut sql);
     sql.push(&format!(
-        ") ON CONFLICT (\"resource\") DO UPDATE SET \"token\" = excluded.\"token\" \
+        " ON CONFLICT (\"resource\") DO UPDATE SET \"token\" = excluded.\"token\" \
          WHERE {own}.\"issuer\" = excluded.\"issuer\" \
          AND {own}.\"token\"{passes}excluded.\"token\""
     ));
-    Ok(DB::execute(connection, sql).await? > 0)
+    sql
 }
 
 /// Implements the statement functions of [`Driver`], which are the same for each database. It is a macro

@@ -98,6 +98,9 @@ impl<DB: SqlDatabase> GuardTable<DB> {
     /// MySQL's REPEATABLE READ even later reads would use that old snapshot, so the call fails there
     /// ([`SqlError::Isolation`]). In SQLite, use `BEGIN IMMEDIATE` if a read must come first.
     ///
+    /// For several locks, call [`GuardTable::fenced_all`]. In MySQL, this call begins the snapshot, so a second one
+    /// can fail if it has to wait for its mark.
+    ///
     /// A rollback to an earlier savepoint also rolls back the mark: call this again before the next write.
     ///
     /// **A refusal locks the mark, too**, until the transaction ends: roll back immediately. In PostgreSQL and
@@ -171,6 +174,10 @@ impl<DB: SqlDatabase> GuardTable<DB> {
     /// The table, with its schema.
     pub(crate) fn table(&self) -> &TableName {
         &self.marks.table
+    }
+
+    pub(super) fn marks(&self) -> &MarksTable {
+        &self.marks
     }
 
     pub(crate) fn rules(&self) -> &Rules {

@@ -24,7 +24,7 @@
 //!
 //! **A table of marks** ([`GuardTable`]), for data whose own tables cannot change, or if one resource
 //! protects many rows. [`GuardTable::fenced`] locks the mark in your transaction, and the writes that follow
-//! commit with it or not at all.
+//! commit with it or not at all. [`GuardTable::fenced_all`] does the same for a group of locks.
 //!
 //! Both work with [`Sqlite`](sqlx::Sqlite), [`Postgres`](sqlx::Postgres) and [`MySql`](sqlx::MySql) (also
 //! MariaDB), each behind its feature.
@@ -44,6 +44,7 @@
 mod begin;
 mod dialect;
 mod error;
+mod group;
 mod guard_table;
 mod guarded_row;
 mod guarded_table;
@@ -57,6 +58,7 @@ mod table_info;
 
 pub use dialect::SqlDatabase;
 pub use error::{SqlError, trigger_refusal};
+pub use group::GroupRefusal;
 pub use guard_table::GuardTable;
 pub use guarded_row::RowWrite;
 pub use guarded_table::GuardedTable;
@@ -70,7 +72,7 @@ pub use sql_guard::SqlGuard;
 )]
 pub(crate) use {
     begin::begin,
-    dialect::{Driver, MarksTable, Upsert, impl_statements},
+    dialect::{Driver, MarksTable, Upsert, impl_statements, upsert_marks},
     names::{Identifier, TableName},
     statement::{Cells, Statement, Syntax, comparison, execute, query, quoted},
     table_info::{Column, ColumnClass, TableInfo, by_index},

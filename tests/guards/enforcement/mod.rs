@@ -3,6 +3,8 @@
 mod accepted;
 mod beside_guards;
 mod deleted_rows;
+#[cfg(feature = "system")]
+mod group_releases;
 mod limits;
 mod odd_names;
 mod page;

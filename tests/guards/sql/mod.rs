@@ -1,6 +1,9 @@
 //! The SQL guards, with each scenario in SQLite, PostgreSQL and MariaDB.
 
 pub(crate) mod database;
+#[cfg(feature = "system")]
+mod group_servers;
+mod groups;
 mod guard_table;
 mod guarded_row;
 mod isolation;

@@ -1,0 +1,114 @@
+//! Raises the marks of several resources together.
+//!
+//! The steps are those for a single mark: lock the rows, read `admissions` from the snapshot, and raise each mark whose
+//! row still has that number. All rows are locked before the first read, because a snapshot would grow old during the
+//! wait for a later mark.
+
+use std::{collections::HashMap, mem};
+
+use fencepost_core::{guard::EqualTokens, sequencer::Sequencer};
+use sqlx::{AssertSqlSafe, MySql, MySqlConnection, Row as _};
+
+use crate::sql::{MarksTable, SqlError};
+
+use super::{
+    marks::{hex_literal, rows_affected},
+    snapshots::WITH_SNAPSHOT_ISOLATION,
+};
+
+/// The marks of one statement. With the longest names, a message stays below 4 MB, and by default servers accept 16 MB.
+const MARKS_MAX: usize = 1_000;
+
+const SAVEPOINT: &str = "SAVEPOINT fencepost_group";
+
+/// MariaDB would turn a long list into a join, which may scan the table, and at SERIALIZABLE lock all of it.
+const WITHOUT_JOIN: &str = "/*M!100318 SET STATEMENT in_predicate_conversion_threshold = 0 FOR */ ";
+
+/// The second assignment sees the result of the first, which leaves this condition as it was.
+const ALLOWED: &str = "`issuer` = VALUES(`issuer`) AND `token` <= VALUES(`token`) AND `admissions` = VALUES(`admissions`)";
+
+/// The token and the number of admissions of each resource, as the transaction's snapshot has them.
+type Snapshot = HashMap<Vec<u8>, (i64, i64)>;
+
+/// Raises all marks and returns true, or only locks them.
+pub(super) async fn raise(
+    connection: &mut MySqlConnection,
+    marks: &MarksTable,
+    group: &[&Sequencer],
+) -> Result<bool, SqlError> {
+    let snapshot = lock_and_read(connection, marks, group).await?;
+    let row = |sequencer: &&Sequencer| {
+        let token = sequencer.token.as_i64();
+        // A missing row is newer than the snapshot.
+        let &(mark, admissions) = snapshot.get(sequencer.resource.as_str().as_bytes())?;
+        // `ALLOWED` cannot refuse an equal token.
+        let is_used_up = marks.rules.equal() == EqualTokens::Once && mark == token;
+        (!is_used_up).then(|| values(sequencer, token, admissions))
+    };
+    let Some(rows) = group.iter().map(row).collect::<Option<Vec<_>>>() else {
+        return Ok(false);
+    };
+    // An INSERT visits exactly these rows, where an UPDATE might scan and lock the whole table.
+    let raise = format!(
+        "`token` = IF({ALLOWED}, VALUES(`token`), `token`), `admissions` = `admissions` + ({ALLOWED})"
+    );
+    for rows in rows.chunks(MARKS_MAX) {
+        // A changed row counts 2, and any other less.
+        if rows_affected(connection, upsert(marks, rows, &raise)).await? != 2 * rows.len() as u64 {
+            rows_affected(connection, format!("ROLLBACK TO {SAVEPOINT}")).await?;
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Creates or locks the rows, sets the savepoint, and reads them. The last locks and the first read share a message.
+async fn lock_and_read(
+    connection: &mut MySqlConnection,
+    marks: &MarksTable,
+    group: &[&Sequencer],
+) -> Result<Snapshot, SqlError> {
+    let check = match marks.refuses_old_snapshots {
+        true => WITH_SNAPSHOT_ISOLATION,
+        false => "",
+    };
+    let mut message = String::new();
+    for part in group.chunks(MARKS_MAX) {
+        if !message.is_empty() {
+            rows_affected(connection, message).await?;
+        }
+        let rows: Vec<_> = part.iter().map(|each| values(each, 0, 0)).collect();
+        let lock = upsert(marks, &rows, "`resource` = `resource`");
+        message = format!("{check}{lock}; {SAVEPOINT}; ");
+    }
+    let mut snapshot = Snapshot::with_capacity(group.len());
+    for part in group.chunks(MARKS_MAX) {
+        let names = part.iter().map(|each| hex_literal(each.resource.as_str()));
+        message += &format!(
+            "{WITHOUT_JOIN}SELECT `resource`, `token`, `admissions` FROM {} FORCE INDEX (PRIMARY) WHERE `resource` IN ({})",
+            marks.table.quoted::<MySql>(),
+            names.collect::<Vec<_>>().join(", ")
+        );
+        let read = sqlx::raw_sql(AssertSqlSafe(mem::take(&mut message)));
+        for row in read.fetch_all(&mut *connection).await? {
+            // A table that an ORM has created may have other types of text and numbers.
+            let number = |column: usize| row.try_get_unchecked::<i64, _>(column);
+            snapshot.insert(row.try_get_unchecked(0)?, (number(1)?, number(2)?));
+        }
+    }
+    Ok(snapshot)
+}
+
+fn values(sequencer: &Sequencer, token: i64, admissions: i64) -> String {
+    let resource = hex_literal(sequencer.resource.as_str());
+    let issuer = hex_literal(sequencer.issuer.as_str());
+    format!("({resource}, {issuer}, {token}, {admissions})")
+}
+
+fn upsert(marks: &MarksTable, rows: &[String], assignments: &str) -> String {
+    format!(
+        "INSERT INTO {} (`resource`, `issuer`, `token`, `admissions`) VALUES {} ON DUPLICATE KEY UPDATE {assignments}",
+        marks.table.quoted::<MySql>(),
+        rows.join(", ")
+    )
+}
