@@ -2,6 +2,7 @@
 
 mod exempt_columns;
 mod function;
+mod group_page;
 mod idle_timeout;
 mod locks;
 mod migrations;
