@@ -144,12 +144,15 @@ func (l *Lease) limit(start, atLeast, atMost time.Duration) {
 	l.client.renewer.wake(loseAt)
 }
 
-// confirm counts the lease from the time at which its request was sent. The margin covers clock
-// drift and a late notification. Once the lease is shared, the caller must hold mu.
+// margin covers clock drift and a late notification.
+func (l *Lease) margin() time.Duration { return min(l.ttl/20, 100*time.Millisecond) }
+
+// confirm counts the lease from the time at which its request was sent. Once the lease is shared,
+// the caller must hold mu.
 func (l *Lease) confirm(sent time.Duration, leaseMs uint64) {
 	length := fromMillis(leaseMs)
 	l.renewAt = sent + length/3
-	l.deadline = sent + length - min(l.ttl/20, 100*time.Millisecond)
+	l.deadline = sent + length - l.margin()
 	l.renewalFailure, l.stalledBefore = nil, l.client.renewer.stalls.total(l.client.now())
 }
 

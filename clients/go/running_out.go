@@ -14,14 +14,14 @@ func (l *Lease) Remaining() time.Duration { return l.owner.remaining() }
 // no guard protects has time to stop. This is no loss: renewals continue. The channel is also closed
 // when the lease ends in any way.
 //
-// A healthy lease has a little less than two thirds of its TTL left at each renewal. So notice must be 0
-// to three fifths of the TTL, or the error is an [InvalidError].
+// A notice that a healthy lease would give is an [InvalidError]. The limit is a little below the two thirds
+// of the TTL that are left at each renewal. Half of the TTL is always valid.
 //
 // There is nothing to cancel. Calls with the same notice share a channel until it is closed, so a long job
 // can make one for each step.
 func (l *Lease) RunningOut(notice time.Duration) (<-chan struct{}, error) {
-	// The rest of the two thirds is for the margin of the deadline, and for the renewal itself.
-	if limit := l.ttl * 3 / 5; notice < 0 || notice > limit {
+	renewal := min(l.ttl/12, attemptTimeout)
+	if limit := (l.ttl*2/3 - l.margin() - renewal).Truncate(time.Millisecond); notice < 0 || notice > limit {
 		return nil, invalid("notice", "must be 0 to %v with a TTL of %v, not %v; for a longer notice, raise the TTL", limit, l.ttl, notice)
 	}
 	runningOut := l.owner.notices.add(notice)

@@ -59,13 +59,14 @@ func TestHolderThatIsCutOffGetsItsNoticeAndCanRecover(t *testing.T) {
 }
 
 func TestHealthyLeaseNeverRunsOut(t *testing.T) {
-	for _, ttl := range []time.Duration{100 * time.Millisecond, 2 * time.Second, 30 * time.Second} {
+	const ms = time.Millisecond
+	for ttl, limit := range map[time.Duration]time.Duration{100 * ms: 53 * ms, 2000 * ms: 1066 * ms, 30000 * ms: 18900 * ms} {
 		inMemory(t, func(m memory) {
 			handle, _ := m.Lock(m.Context(), "r", fencepost.WithTTL(ttl))
-			longest := m.runningOut(handle, ttl*3/5)
+			longest := m.runningOut(handle, limit)
 			time.Sleep(5 * ttl)
 			m.want(!isClosed(longest), ttl)
-			m.want(m.runningOut(handle, ttl*3/5-time.Microsecond) == longest, "each call makes a channel")
+			m.want(m.runningOut(handle, limit-time.Microsecond) == longest, "each call makes a channel")
 		})
 	}
 }
@@ -73,10 +74,10 @@ func TestHealthyLeaseNeverRunsOut(t *testing.T) {
 func TestBadNoticeNamesTheLimitAndTheTTL(t *testing.T) {
 	inMemory(t, func(m memory) {
 		handle, _ := m.Lock(m.Context(), "r")
-		for _, notice := range []time.Duration{-1, 18*time.Second + 1, 20 * time.Second} {
+		for _, notice := range []time.Duration{-1, 18900*time.Millisecond + 1, 20 * time.Second} {
 			_, err := handle.RunningOut(notice)
 			invalid, ok := errors.AsType[*fencepost.InvalidError](err)
-			m.want(ok && invalid.Field == "notice" && strings.Contains(invalid.Reason, "0 to 18s with a TTL of 30s"), err)
+			m.want(ok && invalid.Field == "notice" && strings.Contains(invalid.Reason, "0 to 18.9s with a TTL of 30s"), err)
 		}
 	})
 }
