@@ -140,6 +140,7 @@ func ExampleClient_HoldAll() {
 	// holding accounts/7
 }
 
+// A refusal does not mean that the work is done. The README shows the whole worker, which then falls back to Hold.
 func ExampleClient_Resume() {
 	cluster := fenceposttest.NewIsolatedCluster()
 	defer cluster.Close()
@@ -253,6 +254,36 @@ func ExampleWithAtMost() {
 	}, fencepost.WithAtMost(time.Hour))
 	fmt.Println("lost:", errors.Is(err, fencepost.ErrLost))
 	// Output: lost: true
+}
+
+func ExampleLease_RunningOut() {
+	cluster := fenceposttest.NewIsolatedCluster()
+	defer cluster.Close()
+	ctx, client := context.Background(), cluster.Client()
+
+	err := client.Hold(ctx, "mailings", func(ctx context.Context, lease *fencepost.Lease) error {
+		runningOut, err := lease.RunningOut(10 * time.Second) // the longest time for one e-mail
+		if err != nil {
+			return err
+		}
+		for _, name := range []string{"Ada", "Ben"} {
+			select {
+			case <-runningOut:
+				return errors.New("too little time is left")
+			default:
+				fmt.Println("writing to", name)
+				cluster.Revoke("mailings")
+			}
+		}
+		return nil
+	})
+	var lost *fencepost.LostError
+	if errors.As(err, &lost) {
+		fmt.Println("lost:", lost.Reason)
+	}
+	// Output:
+	// writing to Ada
+	// lost: revoked
 }
 
 func ExampleWithTimeout() {
