@@ -119,15 +119,15 @@ class Database:
         with closing(self.connect()) as connection, fenced(connection, tokens):
             connection.cursor().execute("UPDATE accounts SET balance = balance + 10 WHERE id = 1")
 
-    def wait_for_waiter(self):
-        def is_waiting():
+    def wait_for_waiter(self, count=1):
+        def waiters():
             if self.dialect == "postgresql":
                 return self.run("SELECT 1 FROM pg_locks WHERE NOT granted")
             # InnoDB refreshes this table only if it was not read for 0.1 s.
             time.sleep(0.15)
             return self.run("SELECT 1 FROM information_schema.innodb_lock_waits")
 
-        eventually(is_waiting)
+        eventually(lambda: len(waiters()) >= count)
 
     def lose_deadlock(self, execute):
         """Makes MariaDB roll back the transaction of `execute`, and swallows the error."""

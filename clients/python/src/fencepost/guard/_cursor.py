@@ -14,6 +14,7 @@ _T = TypeVar("_T")
 # Yields what a cursor's method has returned, and receives its awaited value or error. So `run`
 # and `arun` share all logic.
 Steps = Generator[Any, Any, _T]
+Row = list[str | None]
 
 
 class Cursor(Protocol):
@@ -21,6 +22,13 @@ class Cursor(Protocol):
     def rowcount(self) -> int: ...
     def execute(self, statement: Any, parameters: Any, /) -> Any: ...
     def fetchall(self) -> Any: ...
+
+
+class Executor(Protocol):
+    """Runs statements with ? as their placeholder. A query returns its rows as texts."""
+
+    def count(self, update: str, parameters: Sequence[object], /) -> Steps[int | None]: ...
+    def rows(self, select: str, parameters: Sequence[object], /) -> Steps[list[Row]]: ...
 
 
 def run(steps: Steps[None]) -> None:
@@ -76,8 +84,8 @@ class Session:
         count = getattr(self._cursor, "rowcount", None)
         return count if isinstance(count, int) and count >= 0 else None
 
-    def row(self, select: str, parameters: Sequence[object]) -> Steps[list[str | None]]:
-        """Returns the only row of a query as texts, whatever the cursor's row factory is."""
+    def rows(self, select: str, parameters: Sequence[object]) -> Steps[list[Row]]:
+        """Returns the rows of a query as texts, whatever the cursor's row factory is."""
         cursor = self._cursor
         factory = getattr(cursor, "row_factory", None) if self._is_sqlite else None
         try:
@@ -86,13 +94,14 @@ class Session:
             yield self._execute(select, parameters)
             result = None if self._is_pipelined else getattr(cursor, "pgresult", None)
             if result is not None and isinstance(result.nfields, int):
-                row = [result.get_value(0, column) for column in range(result.nfields)]
+                columns = range(result.nfields)
+                rows = [[result.get_value(n, c) for c in columns] for n in range(result.ntuples)]
             else:
-                (row,) = yield cursor.fetchall()
+                rows = yield cursor.fetchall()
         finally:
             if factory:
                 cursor.row_factory = factory
-        return as_texts(row)
+        return [as_texts(row) for row in rows]
 
     def _execute(self, statement: str, parameters: Sequence[object]) -> Any:
         cursor = self._cursor
@@ -111,7 +120,7 @@ def numbered(statement: str, prefix: str) -> str:
     return re.sub(r"\?", lambda _: f"{prefix}{next(numbers)}", statement)
 
 
-def as_texts(row: Any) -> list[str | None]:
+def as_texts(row: Any) -> Row:
     return [_text(cell) for cell in (row.values() if isinstance(row, Mapping) else row)]
 
 

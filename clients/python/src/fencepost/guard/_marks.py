@@ -1,14 +1,16 @@
 """The table of marks: its statements, their order, and the verdict. Adapters run the statements."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
+from itertools import groupby
 from typing import Literal, Protocol
 
 from .. import _validate
 from .._errors import FencepostError, InvalidArgumentError
-from ._cursor import Steps
+from . import _mark_groups as groups
+from ._cursor import Executor, Steps
 from ._dialects import check_dialect, quote_name, table_parts
 from ._driver_errors import is_missing_table, is_old_snapshot, is_trigger_refusal
 from ._errors import ForeignTokenError, MissingIssuerError, MissingTableError, OldSnapshotError
@@ -66,13 +68,6 @@ class Token(Protocol):
 Tokens = Token | Iterable[Token] | Mapping[str, Token]
 
 
-class Executor(Protocol):
-    """Runs statements with ? as their placeholder. A query returns one row, as texts."""
-
-    def count(self, update: str, parameters: Sequence[object], /) -> Steps[int | None]: ...
-    def row(self, select: str, parameters: Sequence[object], /) -> Steps[list[str | None]]: ...
-
-
 def create_table_sql(
     dialect: Literal["postgresql", "postgres", "mysql", "mariadb", "sqlite"], table: str = TABLE
 ) -> str:
@@ -108,20 +103,24 @@ class Marks:
         """Returns the table and the resource of each mark."""
         return {(self._table, fence.resource) for fence in self._fences}
 
-    def raise_all(self, executor: Executor, dialect: str) -> Steps[None]:
-        """Raises the marks. After any error, the caller must keep the transaction from a commit."""
+    def raise_all(self, executor: Executor, dialect: str, *, is_new: bool = False) -> Steps[None]:
+        """Raises the marks. After any error, the caller must keep the transaction from a commit.
+
+        `is_new` promises that the transaction has not read anything yet.
+        """
         for fence in self._fences:
             if self._issuer not in (None, fence.issuer):
                 raise ForeignTokenError(str(fence.issuer), str(self._issuer))
         table = _quote_table(self._table, dialect)
         try:
             if dialect == "mysql":
-                # The first read begins the snapshot, so all waiting must come before it.
-                for fence in self._fences:
-                    yield from _lock(executor, table, fence)
+                yield from _raise_in_mysql(executor, table, self._fences, is_new)
+                return
+            is_group = dialect == "postgresql" and _is_group(self._fences)
+            if is_group and (yield from groups.raise_in_postgres(executor, table, self._fences)):
+                return
             for fence in self._fences:
-                raise_one = _raise_locked if dialect == "mysql" else _raise_at_once
-                yield from raise_one(executor, table, fence)
+                yield from _raise_at_once(executor, table, fence)
         except Exception as error:
             if is_missing_table(error, self._table):
                 raise MissingTableError(self._missing(dialect)) from error
@@ -138,11 +137,15 @@ class Marks:
         )
 
 
+def _is_group(fences: list[Fence]) -> bool:
+    """A resource with two tokens or issuers needs a verdict on each, so it prevents a group."""
+    return 1 < len(fences) == len({fence.resource for fence in fences})
+
+
 def _raise_at_once(executor: Executor, table: str, fence: Fence) -> Steps[None]:
     upsert = (
         f"INSERT INTO {table} AS mark (resource, issuer, token) VALUES (?, ?, ?)"
-        " ON CONFLICT (resource) DO UPDATE SET token = excluded.token"
-        " WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token"
+        f" {groups.IF_ADMITTED}"
     )
     try:
         if (yield from executor.count(upsert, (fence.resource, fence.issuer, fence.token))) == 1:
@@ -150,7 +153,7 @@ def _raise_at_once(executor: Executor, table: str, fence: Fence) -> Steps[None]:
     except Exception as error:
         if not is_trigger_refusal(error):
             raise
-    issuer, mark = yield from executor.row(
+    [(issuer, mark)] = yield from executor.rows(
         "SELECT MAX(issuer) AS issuer, CAST(MAX(token) AS TEXT) AS token"
         f" FROM {table} WHERE resource = ?",
         (fence.resource,),
@@ -159,41 +162,42 @@ def _raise_at_once(executor: Executor, table: str, fence: Fence) -> Steps[None]:
     raise FencepostError(f"{table} did not store the token; check its triggers and policies")
 
 
-def _lock(executor: Executor, table: str, fence: Fence) -> Steps[None]:
-    yield from executor.count(
-        f"INSERT INTO {table} (resource, issuer, token, admissions)"
-        " VALUES (UNHEX(?), UNHEX(?), 0, 0) ON DUPLICATE KEY UPDATE resource = resource",
-        _hexadecimal(fence),
-    )
+def _raise_in_mysql(
+    executor: Executor, table: str, fences: list[Fence], is_new: bool
+) -> Steps[None]:
+    is_group = _is_group(fences)
+    is_one_step = is_new and (is_group or len(fences) == 1)
+    if is_one_step and (yield from groups.raise_first_in_mysql(executor, table, fences)):
+        return
+    # The first read begins the snapshot, so all waiting must come before it.
+    yield from groups.lock_in_mysql(executor, table, fences)
+    if is_group and (yield from groups.raise_locked_in_mysql(executor, table, fences)):
+        return
+    for fence in fences:
+        yield from _raise_locked(executor, table, fence)
 
 
 def _raise_locked(executor: Executor, table: str, fence: Fence) -> Steps[None]:
-    resource, issuer = _hexadecimal(fence)
-    row = "WHERE resource = UNHEX(?)"
+    row = f"WHERE resource = {groups.literal(fence.resource)}"
     # This reads the transaction's snapshot, and the UPDATE compares it with the newest row.
-    (admissions,) = yield from executor.row(
-        f"SELECT CAST(MAX(admissions) AS CHAR) AS admissions FROM {table} {row}", (resource,)
+    [(admissions,)] = yield from executor.rows(
+        f"SELECT CAST(MAX(admissions) AS CHAR) AS admissions FROM {table} {row}", ()
     )
     if admissions is not None:
         count = yield from executor.count(
-            f"UPDATE {table} SET token = ?, admissions = admissions + 1"
-            f" {row} AND issuer = UNHEX(?) AND token <= ? AND admissions = ?",
-            (fence.token, resource, issuer, fence.token, int(admissions)),
+            f"UPDATE {table} SET token = ?, admissions = admissions + 1 {row}"
+            f" AND issuer = {groups.literal(fence.issuer)} AND token <= ? AND admissions = ?",
+            (fence.token, fence.token, int(admissions)),
         )
         if count == 1:
             return
-    stored, mark = yield from executor.row(
+    [(stored, mark)] = yield from executor.rows(
         "SELECT HEX(MAX(issuer)) AS issuer, CAST(MAX(token) AS CHAR) AS token"
         f" FROM {table} {row} FOR UPDATE",
-        (resource,),
+        (),
     )
     _judge(fence, stored and bytes.fromhex(stored).decode(errors="replace"), mark)
     raise OldSnapshotError(_OLD_SNAPSHOT)
-
-
-def _hexadecimal(fence: Fence) -> tuple[str, str]:
-    """In this form, the names have the same bytes with every character set of the connection."""
-    return fence.resource.encode().hex(), str(fence.issuer).encode().hex()
 
 
 def _judge(fence: Fence, issuer: str | None, mark: str | None) -> None:
@@ -216,7 +220,8 @@ def _fences(tokens: Tokens, issuer: str | None) -> list[Fence]:
     if not fences:
         raise InvalidArgumentError("tokens", "must not be empty")
     # The order of code points is also that of UTF-8 bytes.
-    return sorted(fences, key=lambda fence: fence.resource)
+    fences.sort(key=lambda fence: fence.resource)
+    return [fence for fence, _duplicates in groupby(fences)]
 
 
 def to_fence(lease: Token, field: str) -> Fence:

@@ -134,10 +134,10 @@ class GuardedTable:
 
     def _admitting_mark(self, session: Session, key: object, token: int) -> Steps[int]:
         """Returns the row's mark if it admits the token. Otherwise raises the reason."""
-        row = yield from session.row(self._select, (key,))
+        [row] = yield from session.rows(self._select, (key,))
         rows, limit = (int(Decimal(cell or 0)) for cell in row[:2])
         if token > limit and self._catalog:
-            (declared,) = yield from session.row(self._catalog, ())
+            [(declared,)] = yield from session.rows(self._catalog, ())
             # MySQL's catalog omits a temporary table, which only its own session can write.
             limit = int(Decimal(declared or (TOKEN_MAX if limit else 0)))
         column = f"the token column {self._mark} of {self._table}"

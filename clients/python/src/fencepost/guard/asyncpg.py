@@ -8,7 +8,7 @@ import asyncpg
 
 from .._errors import InvalidArgumentError
 from ._block import ENDED_INSIDE, NO_TRANSACTION, NOT_COMMITTED, Block
-from ._cursor import Steps, arun, numbered
+from ._cursor import Row, Steps, arun, numbered
 from ._errors import TransactionError
 from ._marks import TABLE, Marks, Tokens, abort
 
@@ -121,7 +121,8 @@ class _Executor:
 
     def count(self, update: str, parameters: Sequence[object]) -> Steps[int | None]:
         status = yield self._connection.execute(numbered(update, "$"), *parameters)
-        return 1 if status == "INSERT 0 1" else 0
+        return int(status.removeprefix("INSERT 0 ")) if status.startswith("INSERT 0 ") else None
 
-    def row(self, select: str, parameters: Sequence[object]) -> Steps[list[str | None]]:
-        return list((yield self._connection.fetchrow(numbered(select, "$"), *parameters)))
+    def rows(self, select: str, parameters: Sequence[object]) -> Steps[list[Row]]:
+        records = yield self._connection.fetch(numbered(select, "$"), *parameters)
+        return [list(record) for record in records]

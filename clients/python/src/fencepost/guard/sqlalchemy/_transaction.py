@@ -11,7 +11,7 @@ from sqlalchemy.orm import Session, SessionTransactionOrigin
 
 from ..._errors import InvalidArgumentError
 from .._block import ENDED_INSIDE, IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, UNKNOWN_OWNER
-from .._cursor import Steps, as_texts, numbered, run
+from .._cursor import Row, Steps, as_texts, numbered, run
 from .._dialects import dialect_named
 from .._drivers import autocommits
 from .._errors import TransactionError
@@ -185,8 +185,9 @@ class _Executor:
         count: int = yield self._execute(update, parameters).rowcount
         return count
 
-    def row(self, select: str, parameters: Sequence[object]) -> Steps[list[str | None]]:
-        return as_texts((yield self._execute(select, parameters).one()))
+    def rows(self, select: str, parameters: Sequence[object]) -> Steps[list[Row]]:
+        rows = yield self._execute(select, parameters).all()
+        return [as_texts(row) for row in rows]
 
     def _execute(self, statement: str, parameters: Sequence[object]) -> Any:
         style = self._connection.dialect.paramstyle

@@ -1,0 +1,134 @@
+"""Statements that raise the marks of several resources at once.
+
+The fences are sorted, and each resource appears once. A function returns True only if it has proof
+that all tokens were admitted. Otherwise it may have raised some marks, and the caller raises each
+mark by itself: that admits an equal token again, and names the first refusal.
+"""
+
+import json
+from collections.abc import Iterator, Sequence
+from enum import Enum, auto
+
+from ._cursor import Executor, Steps
+from ._driver_errors import MYSQL_OVERFLOW, code_of
+from ._fence import Fence
+
+# With the longest names, a statement has 2.1 MB. MySQL's smallest default for a packet is 4 MB.
+_MYSQL_MARKS_MAX = 1000
+
+IF_ADMITTED = (
+    "ON CONFLICT (resource) DO UPDATE SET token = excluded.token"
+    " WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token"
+)
+
+
+class _Upsert(Enum):
+    ADMITTED = auto()
+    REFUSED = auto()
+    UNPROVEN = auto()
+
+
+def raise_in_postgres(executor: Executor, table: str, fences: Sequence[Fence]) -> Steps[bool]:
+    # With one text parameter, all groups and drivers share a statement, and no codec applies.
+    rows = [{"resource": f.resource, "issuer": f.issuer, "token": f.token} for f in fences]
+    count = yield from executor.count(
+        f"INSERT INTO {table} AS mark (resource, issuer, token) SELECT resource, issuer, token"
+        " FROM ROWS FROM (json_to_recordset(CAST(CAST(? AS TEXT) AS JSON))"
+        " AS (resource TEXT, issuer TEXT, token BIGINT)) WITH ORDINALITY"
+        f" ORDER BY ordinality {IF_ADMITTED}",
+        (json.dumps(rows, ensure_ascii=False),),
+    )
+    return count == len(fences)
+
+
+def raise_first_in_mysql(executor: Executor, table: str, fences: Sequence[Fence]) -> Steps[bool]:
+    """Does not notice an old snapshot, so it must come first in the transaction."""
+    for batch in _batches(fences):
+        outcome = yield from _upsert(executor, table, batch)
+        if outcome is _Upsert.UNPROVEN:
+            # A new row counts only once, and a required fence notes only updates.
+            outcome = yield from _upsert(executor, table, batch)
+        if outcome is _Upsert.REFUSED:
+            # The failure has unlocked the new rows. Locking them after later ones could deadlock.
+            yield from executor.count("ROLLBACK", ())
+        if outcome is not _Upsert.ADMITTED:
+            return False
+    return True
+
+
+def lock_in_mysql(executor: Executor, table: str, fences: Sequence[Fence]) -> Steps[None]:
+    """Locks the marks, and creates the missing ones. Here, a resource may repeat."""
+    for batch in _batches(fences):
+        rows = ", ".join(f"({literal(f.resource)}, {literal(f.issuer)}, 0, 0)" for f in batch)
+        yield from executor.count(
+            f"INSERT INTO {table} (resource, issuer, token, admissions) VALUES {rows}"
+            " ON DUPLICATE KEY UPDATE resource = resource",
+            (),
+        )
+
+
+def raise_locked_in_mysql(executor: Executor, table: str, fences: Sequence[Fence]) -> Steps[bool]:
+    for batch in _batches(fences):
+        # This reads the transaction's snapshot, and the upsert compares it with the newest rows.
+        # With IN, the server may scan the table, which at SERIALIZABLE locks all marks.
+        rows = yield from executor.rows(
+            f"SELECT (SELECT CAST(admissions AS CHAR) FROM {table} WHERE resource = for_resource)"
+            f" AS admissions FROM {_presented(batch)}",
+            (),
+        )
+        seen = [int(admissions) for (admissions,) in rows if admissions is not None]
+        if len(seen) != len(batch):
+            return False
+        if (yield from _upsert(executor, table, batch, seen)) is not _Upsert.ADMITTED:
+            return False
+    return True
+
+
+def _upsert(
+    executor: Executor, table: str, batch: Sequence[Fence], seen: Sequence[int] = ()
+) -> Steps[_Upsert]:
+    """Unlike an UPDATE, an INSERT locks exactly the listed rows, in their order."""
+    admits = "issuer = by_issuer AND token <= with_token"
+    if seen:
+        admits += " AND admissions = seen_admissions"
+    # A refusal overflows, which is an error in every SQL mode. The row count alone is no proof: a
+    # trigger or system versioning can change a refused row, which then counts like an admitted one.
+    try:
+        count = yield from executor.count(
+            f"INSERT INTO {table} (resource, issuer, token, admissions)"
+            f" SELECT for_resource, by_issuer, with_token, 0 FROM {_presented(batch, seen)}"
+            f" ON DUPLICATE KEY UPDATE token = IF({admits}, with_token, ~0 + LENGTH(resource)),"
+            " admissions = admissions + 1",
+            (),
+        )
+    except Exception as error:
+        if code_of(error) != MYSQL_OVERFLOW:
+            raise
+        return _Upsert.REFUSED
+    # An updated row counts twice, with or without CLIENT_FOUND_ROWS.
+    return _Upsert.ADMITTED if count == 2 * len(batch) else _Upsert.UNPROVEN
+
+
+def _presented(batch: Sequence[Fence], seen: Sequence[int] = ()) -> str:
+    """Returns the fences as a sorted table.
+
+    With a list of VALUES, the upsert would need `VALUES()`, of which MySQL warns, or a row alias,
+    which MariaDB lacks.
+    """
+    rows = " UNION ALL ".join(
+        f"SELECT {index + 1} AS at_position, {literal(fence.resource)} AS for_resource,"
+        f" {literal(fence.issuer)} AS by_issuer, {fence.token:d} AS with_token,"
+        f" {seen[index] if seen else 'NULL'} AS seen_admissions"
+        for index, fence in enumerate(batch)
+    )
+    return f"({rows}) AS presented ORDER BY at_position"
+
+
+def literal(name: str | None) -> str:
+    """In this form, a name needs no escaping, and has the same bytes with every character set."""
+    return f"X'{str(name).encode().hex()}'"
+
+
+def _batches(fences: Sequence[Fence]) -> Iterator[Sequence[Fence]]:
+    for start in range(0, len(fences), _MYSQL_MARKS_MAX):
+        yield fences[start : start + _MYSQL_MARKS_MAX]

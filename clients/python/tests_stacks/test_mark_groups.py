@@ -1,0 +1,321 @@
+"""Several marks in one step: the number of statements, and that each refusal stays the same."""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, closing, contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import asyncpg
+import MySQLdb
+import psycopg2
+import pymysql
+import pytest
+from django.db import connection as django_connection
+from django.db import transaction
+from pymysql.constants.CLIENT import FOUND_ROWS
+from sqlalchemy import NullPool
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.orm import Session
+from support import SERVERS, Database, fence, only
+
+from fencepost.guard import (
+    Fence,
+    ForeignTokenError,
+    OldSnapshotError,
+    StaleTokenError,
+    dbapi,
+    django,
+    sqlalchemy,
+)
+from fencepost.guard import asyncpg as asyncpg_guard
+
+# aiomysql turns the warnings of the server into these.
+pytestmark = pytest.mark.filterwarnings("error::pymysql.err.Warning")
+
+# Runs an empty fenced transaction.
+Stack = Callable[[Database, list[Fence]], None]
+
+
+def group(size: int, token: int = 5) -> list[Fence]:
+    return [fence(token, f"r{number:04}") for number in range(size)]
+
+
+def with_dbapi(connect: Callable[[Database], Any], db: Database, fences: list[Fence]) -> None:
+    with closing(connect(db)) as connection, dbapi.fenced(connection, fences):
+        pass
+
+
+def with_django(_: Database, fences: list[Fence]) -> None:
+    with django.fenced(fences):
+        pass
+
+
+def with_sqlalchemy(db: Database, fences: list[Fence]) -> None:
+    with Session(db.engine(poolclass=NullPool)) as session, sqlalchemy.fenced(session, fences):
+        pass
+
+
+def with_async_sqlalchemy(db: Database, fences: list[Fence]) -> None:
+    async def run() -> None:
+        engine = db.async_engine(poolclass=NullPool)
+        async with AsyncSession(engine) as session, sqlalchemy.fenced(session, fences):
+            pass
+
+    asyncio.run(run())
+
+
+def with_asyncpg(db: Database, fences: list[Fence]) -> None:
+    async def run() -> None:
+        connection = await asyncpg.connect(db.url())
+        try:
+            # Many applications have such a codec.
+            await connection.set_type_codec("json", encoder=repr, decoder=str, schema="pg_catalog")
+            async with asyncpg_guard.fenced(connection, fences):
+                pass
+        finally:
+            await connection.close()
+
+    asyncio.run(run())
+
+
+def mysql(module: Any, **options: object) -> Stack:
+    return partial(
+        with_dbapi, lambda db: module.connect(**SERVERS["mysql"], database=db.name, **options)
+    )
+
+
+# Each stack with its dialect, and with its statements for marks that exist.
+STACKS: dict[str, tuple[Stack, str, int]] = {
+    "psycopg": (partial(with_dbapi, Database.connect), "postgresql", 1),
+    "psycopg2": (partial(with_dbapi, lambda db: psycopg2.connect(db.url())), "postgresql", 1),
+    "asyncpg": (with_asyncpg, "postgresql", 1),
+    "django-postgresql": (with_django, "postgresql", 1),
+    "sqlalchemy-psycopg": (with_sqlalchemy, "postgresql", 1),
+    "sqlalchemy-asyncpg": (with_async_sqlalchemy, "postgresql", 1),
+    "pymysql": (mysql(pymysql, autocommit=True, charset="latin1", sql_mode=""), "mysql", 1),
+    "pymysql-found-rows": (mysql(pymysql, autocommit=True, client_flag=FOUND_ROWS), "mysql", 1),
+    "pymysql-implicit": (mysql(pymysql, cursorclass=pymysql.cursors.SSDictCursor), "mysql", 3),
+    "mysqlclient": (mysql(MySQLdb, autocommit=True), "mysql", 1),
+    "mysqlclient-implicit": (mysql(MySQLdb), "mysql", 3),
+    "django-mysql": (with_django, "mysql", 1),
+    "sqlalchemy-pymysql": (with_sqlalchemy, "mysql", 3),
+    "sqlalchemy-aiomysql": (with_async_sqlalchemy, "mysql", 3),
+}
+
+
+def stacks(*names: str) -> pytest.MarkDecorator:
+    cases = [pytest.param(name, STACKS[name][1], id=name) for name in names or STACKS]
+    return pytest.mark.parametrize(("name", "dialect"), cases)
+
+
+each_form = stacks("psycopg", "pymysql", "pymysql-found-rows", "sqlalchemy-pymysql")
+
+
+@pytest.fixture
+def run(name: str, db: Database, django_databases: None) -> Callable[[list[Fence]], None]:
+    return partial(STACKS[name][0], db)
+
+
+@pytest.fixture
+def statements(db: Database) -> Iterator[Callable[[int], AbstractContextManager[None]]]:
+    """Returns a block that checks how many statements for the marks the server receives."""
+    if db.dialect == "postgresql":
+        db.run(
+            "CREATE TABLE statements ()",
+            "CREATE FUNCTION counted() RETURNS trigger LANGUAGE plpgsql"
+            " AS $$BEGIN INSERT INTO statements DEFAULT VALUES; RETURN NULL; END$$",
+            "CREATE TRIGGER counted BEFORE INSERT ON fencing_marks EXECUTE FUNCTION counted()",
+        )
+        query = "SELECT COUNT(*) FROM statements"
+    else:
+        db.run("SET GLOBAL log_output = 'TABLE', GLOBAL general_log = ON")
+        query = "SELECT COUNT(*) FROM mysql.general_log WHERE argument REGEXP '`fencing[_]marks`'"
+
+    @contextmanager
+    def expect(count: int) -> Iterator[None]:
+        [before] = db.run(query)
+        yield
+        assert db.run(query) == [before + count]
+
+    yield expect
+    if db.dialect == "mysql":
+        db.run("SET GLOBAL general_log = OFF", "TRUNCATE mysql.general_log")
+
+
+@stacks()
+def test_statements_do_not_depend_on_the_number_of_locks(
+    db: Database, name: str, run: Any, statements: Any
+) -> None:
+    usual = STACKS[name][2]
+    for size in (1, 10, 1000):
+        with statements(max(usual, 2) if db.dialect == "mysql" else usual):  # Some marks are new.
+            run(group(size, size))
+        for token in (size, size + 1):
+            with statements(usual):
+                run(group(size, token))
+        assert db.marks() == [size + 1] * size
+
+
+@stacks()
+def test_each_name_keeps_its_own_exact_token(db: Database, run: Any) -> None:
+    names = ["e", "E", "\u00e9", "1", "01", "NULL", "'\"`\\%s ? $1 :a {0} --", "\U0001f512" * 160]
+    fences = [fence(2**63 - 1 - number, name) for number, name in enumerate(sorted(names))]
+    run(fences[::-1])
+    assert db.marks() == [each.token for each in fences]
+    for each in fences:
+        with pytest.raises(StaleTokenError, match=f"at least {each.token}$"):
+            run([fence(1, "another"), replace(each, token=each.token - 1)])
+
+
+@each_form
+def test_first_refusal_in_order_is_reported(db: Database, run: Any) -> None:
+    run([fence(5, "a"), fence(6, "c"), fence(7, "d")])
+    valid = [fence(9, "a"), fence(9, "b")]
+    with pytest.raises(StaleTokenError, match=r"presented 2, required at least 6$"):
+        run([Fence(token=9, resource="d", issuer="test"), fence(2, "c"), *valid])
+    with pytest.raises(ForeignTokenError, match=r'issued by "test"'):
+        run([fence(2, "d"), Fence(token=9, resource="c", issuer="test"), *valid])
+    assert db.marks() == [5, 6, 7]
+
+
+@each_form
+def test_duplicates_cost_nothing(name: str, run: Any, statements: Any) -> None:
+    run(group(2))
+    with statements(STACKS[name][2]):
+        run(group(2) * 3)
+
+
+@each_form
+def test_two_tokens_of_a_resource_are_presented_in_their_order(db: Database, run: Any) -> None:
+    run([fence(5), fence(6), fence(8, "s")])
+    for tokens in ([fence(7), fence(6)], [fence(6), fence(7), fence(6)]):
+        with pytest.raises(StaleTokenError, match=r"presented 6, required at least 7$"):
+            run(tokens)
+    with pytest.raises(StaleTokenError, match=r"presented 1, required at least 8$"):
+        run([fence(6), fence(7), fence(1, "s")])
+    with pytest.raises(ForeignTokenError):
+        run([fence(1, "new"), Fence(token=1, resource="new", issuer="test")])
+    assert db.marks() == [6, 8]
+
+
+@stacks("pymysql", "pymysql-implicit")
+def test_large_group_is_split_to_fit_a_packet(db: Database, name: str, run: Any) -> None:
+    padding, issuer = "\U0001f512" * 156, "\U0001f512" * 80
+    fences = [Fence(token=5, resource=f"{n:04}{padding}", issuer=issuer) for n in range(2200)]
+    db.run(f"SET GLOBAL max_allowed_packet = {4 << 20}")
+    try:
+        run(fences)
+        with pytest.raises(StaleTokenError):
+            run([*fences[:1001], replace(fences[1001], token=4)])
+    finally:
+        db.run("SET GLOBAL max_allowed_packet = DEFAULT")
+    assert db.marks() == [5] * len(fences)
+
+
+@stacks("pymysql", "django-mysql", "sqlalchemy-pymysql", "sqlalchemy-aiomysql")
+@pytest.mark.parametrize(
+    "change",
+    [
+        "ALTER TABLE fencing_marks ADD SYSTEM VERSIONING",
+        "CREATE TRIGGER t BEFORE UPDATE ON fencing_marks FOR EACH ROW SET NEW.seen = OLD.seen + 1",
+    ],
+    ids=["versioning", "trigger"],
+)
+def test_refused_row_that_counts_as_changed_is_not_admitted(
+    db: Database, run: Any, change: str
+) -> None:
+    db.run("ALTER TABLE fencing_marks ADD seen INT NOT NULL DEFAULT 0", change)
+    run(group(2))
+    for tokens in (group(1, 4), group(2, 4), [*group(1, 4), fence(5, "new")]):
+        with pytest.raises(StaleTokenError):
+            run(tokens)
+    run(group(2, 6))
+    assert db.marks() == [6, 6]
+
+
+@only("mysql")
+@pytest.mark.parametrize("newer", ["r0001", "r0002"], ids=["changed", "created"])
+def test_group_notices_an_old_snapshot(db: Database, newer: str) -> None:
+    db.deposit(group(2))
+    with closing(db.connect(client_flag=FOUND_ROWS)) as connection:
+        connection.begin()
+        connection.cursor().execute("SELECT * FROM accounts")
+        db.deposit(fence(5, newer))
+        with pytest.raises(OldSnapshotError), dbapi.fenced(connection, group(3, 6)):
+            pass
+        connection.commit()
+    assert set(db.marks()) == {5}
+
+
+@only("mysql")
+@pytest.mark.usefixtures("django_databases")
+@pytest.mark.parametrize(
+    ("driver", "begin"), [(MySQLdb, "atomic"), (MySQLdb, "BEGIN"), (pymysql, "BEGIN")]
+)
+def test_django_notices_an_old_snapshot(
+    db: Database, monkeypatch: pytest.MonkeyPatch, driver: Any, begin: str
+) -> None:
+    def connect(_: object) -> Any:
+        return driver.connect(**SERVERS["mysql"], database=db.name)
+
+    monkeypatch.setattr(django_connection, "get_new_connection", connect)
+    django_connection.settings_dict["OPTIONS"] = {"isolation_level": "repeatable read"}
+    db.deposit(fence(5))
+    with transaction.atomic() if begin == "atomic" else django_connection.cursor():
+        cursor = django_connection.cursor()
+        if begin == "BEGIN":
+            cursor.execute(begin)
+        cursor.execute("SELECT * FROM accounts")
+        db.deposit(fence(5))
+        with pytest.raises(OldSnapshotError), django.fenced(fence(6)):
+            pass
+
+
+@only("mysql")
+@pytest.mark.parametrize("size", [2, 1000])
+def test_group_locks_no_other_mark_at_serializable(db: Database, size: int) -> None:
+    db.deposit([*group(size), fence(5, "other")])
+    with closing(db.connect()) as holder, closing(db.connect()) as connection:
+        connection.cursor().execute("SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+        connection.cursor().execute("SET innodb_lock_wait_timeout = 1")
+        with dbapi.fenced(holder, fence(5, "other")):
+            connection.begin()
+            dbapi.raise_mark(connection, group(size))
+
+
+@only("postgresql", "mysql")
+@pytest.mark.parametrize("joins", [False, True])
+def test_group_locks_its_marks_in_order(db: Database, joins: bool) -> None:
+    def raise_group() -> None:
+        with closing(db.connect()) as connection:
+            if joins:
+                connection.cursor().execute("BEGIN")
+            with dbapi.fenced(connection, group(12)[::-1]):
+                pass
+
+    db.deposit(group(12))
+    with closing(db.connect()) as holder, ThreadPoolExecutor() as threads:
+        # Like an older client, the holder raises one mark after the other.
+        with dbapi.fenced(holder, group(12)[2]):
+            waiter = threads.submit(raise_group)
+            db.wait_for_waiter()
+            for later in group(12)[3:]:
+                dbapi.raise_mark(holder, later)
+        waiter.result()
+
+
+@only("mysql")
+def test_refused_group_with_a_new_mark_causes_no_deadlock(db: Database) -> None:
+    db.deposit(fence(5, "b"))
+    with closing(db.connect()) as holder, ThreadPoolExecutor() as threads:
+        with dbapi.fenced(holder, fence(6, "b")):
+            late = threads.submit(db.deposit, [fence(5, "a"), fence(5, "b")])
+            db.wait_for_waiter()
+            valid = threads.submit(db.deposit, [fence(7, "a"), fence(7, "b")])
+            db.wait_for_waiter(count=2)
+        valid.result()
+        with pytest.raises(StaleTokenError):
+            late.result()
