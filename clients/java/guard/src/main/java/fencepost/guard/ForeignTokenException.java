@@ -30,4 +30,9 @@ public final class ForeignTokenException extends RuntimeException {
   String advice() {
     return getMessage().endsWith(TEST_MARK_ADVICE) ? TEST_MARK_ADVICE : "";
   }
+
+  /** Returns false, because the token would be refused again. */
+  public boolean isTemporary() {
+    return false;
+  }
 }

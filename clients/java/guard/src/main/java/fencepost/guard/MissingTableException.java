@@ -9,4 +9,9 @@ public final class MissingTableException extends RuntimeException {
         "the table of marks " + table + " does not exist: add a migration with " + migration,
         cause);
   }
+
+  /** Returns false, because the table needs a migration. */
+  public boolean isTemporary() {
+    return false;
+  }
 }

@@ -13,4 +13,9 @@ public final class OldSnapshotException extends RuntimeException {
             + " the mark before the first read",
         cause);
   }
+
+  /** Returns true, because a new transaction has a new snapshot. */
+  public boolean isTemporary() {
+    return true;
+  }
 }

@@ -7,4 +7,9 @@ public final class RowNotFoundException extends RuntimeException {
   RowNotFoundException(String table) {
     super("the table " + table + " has no row with this key");
   }
+
+  /** Returns false, because the same key would fail again. */
+  public boolean isTemporary() {
+    return false;
+  }
 }

@@ -24,4 +24,9 @@ public final class StaleTokenException extends RuntimeException {
   public long required() {
     return required;
   }
+
+  /** Returns false, because the token stays stale. */
+  public boolean isTemporary() {
+    return false;
+  }
 }

@@ -19,4 +19,9 @@ public final class TransactionMisuseException extends RuntimeException {
             + " it, and do not end it or an earlier savepoint in fenced code",
         cause);
   }
+
+  /** Returns false, because the calling code must change. */
+  public boolean isTemporary() {
+    return false;
+  }
 }

@@ -1,6 +1,7 @@
 package fencepost.guard;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -81,6 +82,16 @@ class JdbcGuardTest {
     }
     assertInvalid("dialect", () -> new MarksTable().createSql("oracle"));
     assertInvalid("table", () -> new MarksTable("a\"b"));
+  }
+
+  @Test
+  void onlyAnOldSnapshotIsTemporary() {
+    assertTrue(new OldSnapshotException(null).isTemporary());
+    assertFalse(new StaleTokenException(1, 2).isTemporary());
+    assertFalse(new ForeignTokenException("test", "prod").isTemporary());
+    assertFalse(new MissingTableException("marks", "a statement", null).isTemporary());
+    assertFalse(new RowNotFoundException("accounts").isTemporary());
+    assertFalse(new TransactionMisuseException("no transaction").isTemporary());
   }
 
   @Test
