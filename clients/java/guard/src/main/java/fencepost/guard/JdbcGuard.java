@@ -101,9 +101,13 @@ public final class JdbcGuard {
    * failure, the connection refuses writes until you end the transaction, except in SQLite and H2.
    */
   public void raiseMark(Connection connection, FencingTokens tokens) throws SQLException {
-    required("connection", connection);
+    raise(required("connection", connection), tokens, false);
+  }
+
+  private void raise(Connection connection, FencingTokens tokens, boolean justBegun)
+      throws SQLException {
     try {
-      table.raise(connection, table.prepare(tokens), 0);
+      table.raise(connection, table.prepare(tokens), 0, justBegun);
     } catch (SQLException | RuntimeException e) {
       refuse(connection, e);
       throw e;
@@ -122,8 +126,9 @@ public final class JdbcGuard {
   private <T, E extends Exception> Call<T, E> raisingFirst(FencingTokens tokens, Call<T, E> block) {
     required("block", block);
     return connection -> {
-      raiseMark(connection, tokens);
-      JdbcTransaction.find(connection).watch();
+      JdbcTransaction transaction = JdbcTransaction.find(connection);
+      raise(connection, tokens, transaction.takeJustBegun());
+      transaction.watch();
       return block.call(connection);
     };
   }

@@ -6,15 +6,26 @@ import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Optional;
+import java.util.Set;
 
 /** Runs the statements of "A table of marks" in docs/reference/sql.md, and judges their results. */
 record MarkStatements(
     Connection connection, MarksDialect dialect, String table, int timeoutSeconds) {
-  private static final String UPSERT =
-      "INSERT INTO {table} AS mark (resource, issuer, token) VALUES (?, ?, ?)"
-          + " ON CONFLICT (resource) DO UPDATE SET token = excluded.token"
+  private static final String ON_CONFLICT =
+      " ON CONFLICT (resource) DO UPDATE SET token = excluded.token"
           + " WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token";
+  private static final String UPSERT =
+      "INSERT INTO {table} AS mark (resource, issuer, token) VALUES (?, ?, ?)" + ON_CONFLICT;
+  private static final String POSTGRES_UPSERT_ALL =
+      "INSERT INTO {table} AS mark (resource, issuer, token) SELECT resource, issuer, token"
+          + " FROM unnest(CAST(? AS text[]), CAST(? AS text[]), CAST(? AS bigint[]))"
+          + " WITH ORDINALITY AS presented (resource, issuer, token, place) ORDER BY place"
+          + ON_CONFLICT
+          + " RETURNING resource";
   private static final String H2_UPSERT =
       "MERGE INTO {table} mark USING (VALUES (CAST(? AS VARCHAR), CAST(? AS VARCHAR),"
           + " CAST(? AS BIGINT))) presented (resource, issuer, token)"
@@ -23,52 +34,82 @@ record MarkStatements(
           + " THEN UPDATE SET token = presented.token"
           + " WHEN NOT MATCHED THEN INSERT (resource, issuer, token)"
           + " VALUES (presented.resource, presented.issuer, presented.token)";
-  private static final String MYSQL_LOCK =
-      "INSERT INTO {table} (resource, issuer, token, admissions) VALUES (?, ?, 0, 0)"
-          + " ON DUPLICATE KEY UPDATE resource = resource";
-  private static final String MYSQL_SNAPSHOT = "SELECT admissions FROM {table} WHERE resource = ?";
-  private static final String MYSQL_RAISE =
-      "UPDATE {table} SET token = ?, admissions = admissions + 1"
-          + " WHERE resource = ? AND issuer = ? AND token <= ? AND admissions = ?";
   private static final String READ = "SELECT issuer, token FROM {table} WHERE resource = ?";
 
-  void raise(List<Sequencer> tokens) throws SQLException {
-    if (dialect.isMySql()) {
-      // The first read takes the snapshot. It would grow old during the wait for a later mark.
-      for (Sequencer token : tokens) {
-        update(MYSQL_LOCK, token.resource(), issuer(token));
+  void raise(List<Sequencer> tokens, boolean justBegun) throws SQLException {
+    List<List<Sequencer>> batches = split(tokens);
+    Optional<Sequencer> refused =
+        dialect.isMySql()
+            ? new MySqlMarks(connection, dialect.quoted(table), timeoutSeconds)
+                .raise(batches, justBegun)
+            : upsertEach(batches);
+    if (refused.isPresent()) {
+      explainRefusal(refused.get());
+    }
+  }
+
+  /** Splits sorted tokens into those of each statement, which can raise a mark only once. */
+  private List<List<Sequencer>> split(List<Sequencer> tokens) {
+    var batches = new ArrayList<List<Sequencer>>();
+    Sequencer previous = null;
+    for (Sequencer token : tokens) {
+      if (token.equals(previous)) {
+        continue;
+      }
+      if (previous == null
+          || previous.resource().equals(token.resource())
+          || batches.get(batches.size() - 1).size() == dialect.marksPerStatement()) {
+        batches.add(new ArrayList<>());
+      }
+      batches.get(batches.size() - 1).add(token);
+      previous = token;
+    }
+    return batches;
+  }
+
+  /** Returns the first token that is refused. */
+  private Optional<Sequencer> upsertEach(List<List<Sequencer>> batches) throws SQLException {
+    for (List<Sequencer> batch : batches) {
+      if (batch.size() > 1) {
+        Set<String> raised = upsertAll(batch);
+        if (raised.size() != batch.size()) {
+          return batch.stream().filter(token -> !raised.contains(token.resource())).findFirst();
+        }
+      } else if (!upsert(batch.get(0))) {
+        return Optional.of(batch.get(0));
       }
     }
-    for (Sequencer token : tokens) {
-      if (!(dialect.isMySql() ? raiseLocked(token) : upsert(token))) {
-        explainRefusal(token);
+    return Optional.empty();
+  }
+
+  /** Returns the resources whose marks PostgreSQL has raised. */
+  private Set<String> upsertAll(List<Sequencer> batch) throws SQLException {
+    String[] resources = batch.stream().map(Sequencer::resource).toArray(String[]::new);
+    String[] issuers = batch.stream().map(MarkStatements::issuer).toArray(String[]::new);
+    Long[] numbers = batch.stream().map(Sequencer::token).toArray(Long[]::new);
+    try (PreparedStatement statement = prepare(POSTGRES_UPSERT_ALL)) {
+      statement.setArray(1, connection.createArrayOf("text", resources));
+      statement.setArray(2, connection.createArrayOf("text", issuers));
+      statement.setArray(3, connection.createArrayOf("int8", numbers));
+      var raised = new HashSet<String>();
+      ResultSet row = bind(statement).executeQuery();
+      while (row.next()) {
+        raised.add(row.getString(1));
       }
+      return raised;
     }
   }
 
   private boolean upsert(Sequencer token) throws SQLException {
     String sql = dialect == MarksDialect.H2 ? H2_UPSERT : UPSERT;
-    try {
-      return update(sql, token.resource(), issuer(token), token.token()) > 0;
+    try (PreparedStatement statement = prepare(sql)) {
+      return bind(statement, token.resource(), issuer(token), token.token()).executeUpdate() > 0;
     } catch (SQLException e) {
       if (dialect.isTriggerRefusal(e)) {
         return false;
       }
       throw e;
     }
-  }
-
-  private boolean raiseLocked(Sequencer token) throws SQLException {
-    long admissions;
-    try (PreparedStatement select = prepare(MYSQL_SNAPSHOT)) {
-      ResultSet row = bind(select, token.resource()).executeQuery();
-      if (!row.next()) {
-        return false;
-      }
-      admissions = row.getLong(1);
-    }
-    long number = token.token();
-    return update(MYSQL_RAISE, number, token.resource(), issuer(token), number, admissions) > 0;
   }
 
   /** Always throws. */
@@ -97,12 +138,6 @@ record MarkStatements(
 
   private static String issuer(Sequencer token) {
     return token.issuer().orElseThrow();
-  }
-
-  private int update(String sql, Object... values) throws SQLException {
-    try (PreparedStatement statement = prepare(sql)) {
-      return bind(statement, values).executeUpdate();
-    }
   }
 
   private PreparedStatement prepare(String sql) throws SQLException {

@@ -74,6 +74,15 @@ enum MarksDialect {
     return this == MYSQL || this == MARIADB;
   }
 
+  /** Returns how many marks one statement raises at most. A mark's names have up to 960 bytes. */
+  int marksPerStatement() {
+    return switch (this) {
+      case POSTGRES -> 100_000; // A message has up to 1 GB.
+      case MYSQL, MARIADB -> 1_000; // That is 2 MB in hexadecimal, and packets have 4 MB or more.
+      case SQLITE, H2 -> 1; // They have no round trips to save.
+    };
+  }
+
   /** Quotes each part of a validated name. */
   String quoted(String table) {
     String quote = isMySql() ? "`" : "\"";

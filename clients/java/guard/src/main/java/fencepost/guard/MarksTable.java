@@ -88,8 +88,10 @@ public final class MarksTable {
    * committing.
    *
    * @param timeoutSeconds the limit of each statement, if it is positive
+   * @param justBegun whether the guard has itself begun the transaction, and is certain that no
+   *     statement has run in it
    */
-  void raise(Connection connection, List<Sequencer> prepared, int timeoutSeconds)
+  void raise(Connection connection, List<Sequencer> prepared, int timeoutSeconds, boolean justBegun)
       throws SQLException {
     MarksDialect dialect = MarksDialect.of(connection);
     if (connection.getAutoCommit()) {
@@ -105,7 +107,7 @@ public final class MarksTable {
               + " of a fenced transaction even if its token is now stale");
     }
     try {
-      new MarkStatements(connection, dialect, name, timeoutSeconds).raise(prepared);
+      new MarkStatements(connection, dialect, name, timeoutSeconds).raise(prepared, justBegun);
     } catch (SQLException e) {
       if (dialect.isMissingTable(e)) {
         throw new MissingTableException(name, dialect.migration(name), e);
