@@ -6,14 +6,16 @@ redis_page.rs runs this on Redis, and tests/recipes/run on Valkey and a cluster.
 import asyncio
 import itertools
 import os
+import re
 import shutil
 import subprocess
 import sys
 import threading
 from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import redis
@@ -168,6 +170,18 @@ def test_a_full_server_changes_nothing(client):
     with setting(client, "maxmemory", 1, 0), refused("maxmemory"):
         fenced(client, Lease(5), [KEY], ["DEL", KEY], ["SET", KEY, 1])
     assert client.hget(KEY, "balance") == b"1"
+
+
+def test_the_example_of_the_page_needs_a_bounded_number_of_marks(client):
+    docs, tokens = Path(__file__).parents[2] / "docs", itertools.count(1)
+    locks = SimpleNamespace(hold=lambda resource, wait: nullcontext(Lease(next(tokens), resource)))
+    example = {"client": client, "locks": locks, "fenced": fenced, "tag": tag}
+    for page, name in [("reference/marks.md", "lock_of"), ("guards/redis.md", "pay")]:
+        exec(re.search(f"(?s)```python {name}\n(.*?)```", (docs / page).read_text())[1], example)
+    for order in range(1500):
+        example["pay"](str(order))
+    assert client.get("{shop:order-locks%2F163}:order:1234") == b"paid"
+    assert 512 < len(set(client.scan_iter("*:fencing", count=5000))) <= 1024
 
 
 @pytest.fixture

@@ -106,13 +106,14 @@ fn the_rights_of_the_page_are_enough_and_a_missing_one_changes_nothing() {
     assert!(forbidden.contains("(INCR): the ACL"), "{forbidden}");
     // The page of 0.1.4 did not name these.
     set_rights("-HKEYS -HDEL '-COMMAND|INFO'");
-    let next_holder = "fenced-commands.lua {shop:orders%2F42}:fencing order , prod orders/42 132";
-    let read = format!("{next_holder} ONCE job 1 3 HGET order state");
+    let keys = "{shop:order-locks%2F163}:fencing order:1234";
+    let next_holder = format!("fenced-commands.lua {keys} , prod order-locks/163 132");
+    let read = format!("{next_holder} ONCE job 1 3 HGET order:1234 state");
     assert_eq!(eval(&read), "paid");
     set_rights("-INFO");
     let unchecked = eval("fenced-commands.lua {shop:a}:fencing order , prod a 1 2 DEL order");
     assert!(unchecked.contains("allow INFO"), "{unchecked}");
-    assert_eq!(reader.shell("redis-cli HGET order state"), "paid");
+    assert_eq!(reader.shell("redis-cli HGET order:1234 state"), "paid");
 
     grant(for_rust);
     assert_eq!(
@@ -143,8 +144,8 @@ async fn the_commands_of_the_page_print_what_it_says() {
     let server = &reader.server;
     // These are also the guard's keys, for the resource that the page names.
     let store = RedisStore::open(connect(&server.url()).await, "shop:").await;
-    let read = store.unwrap().read(&resource("orders/42")).await.unwrap();
-    let (_, mark) = read.unwrap();
+    let lock = resource("order-locks/163");
+    let (_, mark) = store.unwrap().read(&lock).await.unwrap().unwrap();
     assert_eq!((mark.issuer, mark.token), (issuer("prod"), token(131)));
 }
 

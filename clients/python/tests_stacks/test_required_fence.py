@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import subprocess
 import unittest
 from collections.abc import Callable, Iterator
@@ -23,6 +24,7 @@ from support import Database, example, fence, only
 
 from fencepost.guard.django import fenced
 from fencepost.testing import MemoryCluster
+from tests_long.conftest import PACKAGE
 
 pytestmark = [only("postgresql"), pytest.mark.usefixtures("django_databases")]
 
@@ -105,6 +107,19 @@ def test_migration_runs_the_output_as_it_is(
     migrate(db, search_path, script("--undo", template=template), "INSERT INTO later VALUES (7)")
     write(3)
     assert (db.balance(), db.run("SELECT id FROM app.later")) == (3, [7])
+
+
+def test_rows_can_share_a_fixed_number_of_locks(db: Database) -> None:
+    page = (PACKAGE / "../../docs/reference/marks.md").read_text()
+    [add_column] = re.findall(r"```sql lock-number\n(.*)", page)
+    [template] = re.findall(r"--resource '(.*)'", page)
+    db.run(add_column.replace("orders", "accounts"), script(template=template))
+    with fenced(fence(5, template.format(lock_number=1))):
+        write(1)
+        Account.objects.create(pk=1025, balance=0)
+    with pytest.raises(DatabaseError, match=REFUSAL), fenced(fence(5, "order-locks/2")):
+        write(2)
+    assert db.balance() == 1
 
 
 @pytest.fixture
