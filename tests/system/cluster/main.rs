@@ -15,6 +15,7 @@ mod distant_nodes;
 mod dns_lookups;
 mod durability;
 mod elections;
+mod full_register;
 mod harness_faults;
 mod hostile;
 mod isolated_member;
