@@ -220,7 +220,7 @@ class Driver:
             if op in ("detach", "move_at_most"):
                 fail("error", error, kind="lost")
             else:
-                emit("released", id=id, lost=True)
+                emit("released", id=id, lost=True, reason=error.reason)
         except fencepost.InvalidArgumentError as error:
             fail("error", error, kind="invalid", field=error.field)
         except fencepost.ClientClosedError as error:
@@ -277,7 +277,7 @@ class Driver:
 
     def _watch(self, id, lease):
         self.blocks[id].leases.append(lease)
-        lease.on_lost(lambda _: emit("lost", id=id))
+        lease.on_lost(lambda loss: emit("lost", id=id, reason=loss.reason, message=str(loss)))
 
     async def hold_many(self, id, prefix, count, ttl_ms):
         holds = [self.client.hold(f"{prefix}{n}", ttl=ttl_ms / 1000) for n in range(count)]
@@ -300,7 +300,19 @@ class Driver:
         emit("released", id=id, lost=False)
 
     async def check(self, id):
-        emit("checked", id=id, ok=all(map(is_valid, self.blocks[id].leases)))
+        leases = self.blocks[id].leases
+        remaining = min((lease.remaining() for lease in leases), default=0)
+        emit("checked", id=id, ok=all(map(is_valid, leases)), remaining_ms=int(remaining * 1000))
+
+    async def running_out(self, id: str, notice_ms: int) -> None:
+        loop = asyncio.get_running_loop()
+
+        def notify() -> None:
+            # Through the loop, so that it follows "watching".
+            loop.call_soon_threadsafe(lambda: emit("running_out", id=id))
+
+        self.blocks[id].leases[0].running_out(notice_ms / 1000, notify)
+        emit("watching", id=id)
 
     async def release(self, id):
         self.blocks[id].end.set()
@@ -317,6 +329,12 @@ class Driver:
 
     async def occupy(self, id, resource):
         emit("occupied", id=id, token=str(self.memory.occupy(resource)))
+
+    async def supersede(self, id: str, resource: str) -> None:
+        state = await self.observer.ainspect(resource)
+        grant = {"resource": resource, "holder": state.holder, "token": str(state.token)}
+        lease = await self.observer.resume(json.dumps(grant | {"issuer": "memory"})).aacquire()
+        emit("occupied", id=id, token=str(lease.token))
 
     async def revoke(self, id, resource):
         self.memory.revoke(resource)

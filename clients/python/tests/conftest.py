@@ -1,10 +1,21 @@
+import math
 import os
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from fake_cluster import PATIENCE, FakeCluster
 
-from fencepost import Client, _clock, _connection, _discovery, _fork, _node, _operation, _runtime
+from fencepost import (
+    Client,
+    _clock,
+    _connection,
+    _discovery,
+    _fork,
+    _node,
+    _operation,
+    _runtime,
+    _stalls,
+)
 
 
 class Clock:
@@ -27,6 +38,12 @@ def _no_variables(monkeypatch):
 def _no_slow_calls(monkeypatch):
     """Keeps a stall of this process from excusing a later timeout."""
     monkeypatch.setattr(_node, "_SLOW_CALL_SECONDS", PATIENCE)
+
+
+@pytest.fixture(autouse=True)
+def _no_stalls(monkeypatch):
+    """A jump of the clock or a busy machine would add renewals, and change messages."""
+    monkeypatch.setattr(_stalls, "_LATE_SECONDS_MIN", math.inf)
 
 
 @pytest.fixture(autouse=True)

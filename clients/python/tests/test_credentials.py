@@ -10,7 +10,7 @@ import grpc
 import pytest
 from fake_cluster import PATIENCE, FakeNode, eventually, fail, hang
 
-from fencepost import CallFailedError, Client, _credentials, _reloader, _router
+from fencepost import CallFailedError, Client, _credentials, _reloader, _router, _stalls
 from fencepost._credentials import CredentialFiles
 
 TOKEN = "access_token_file"
@@ -79,6 +79,15 @@ def presented(cluster, client):
     cluster.script("Inspect", record)
     client.inspect("r")
     return seen
+
+
+def test_renewal_after_a_stall_has_the_credentials(cluster, client, clock, monkeypatch):
+    monkeypatch.setattr(_stalls, "_LATE_SECONDS_MIN", 1)
+    tokens = []
+    cluster.script("Renew", lambda call: tokens.extend(dict(call.invocation_metadata()).values()))
+    with client.hold("r"):
+        clock.advance(4)  # No ordinary renewal is due yet.
+        eventually(lambda: "Bearer old" in tokens)
 
 
 def test_change_counts_when_two_reads_agree(paths):

@@ -12,7 +12,7 @@ from ._lease import Grant
 from ._limits import Limits
 from ._node import Code
 from ._operation import Services
-from ._renewer import end_reason, renew_request
+from ._renewal import end_reason, renew_request
 from ._ticket import Ticket
 from ._validate import SECONDS_MAX
 from .guard._fence import Fence

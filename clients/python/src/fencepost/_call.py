@@ -56,6 +56,7 @@ class Calls:
         is_in_use: Callable[[], bool],
     ) -> None:
         self.timeout = settings.timeout
+        self._is_in_memory = settings.is_in_memory
         self._router = Router(settings, connect, events)
         self._members = Members(settings, self._router, is_in_use)
         self.cluster = KnownCluster(settings.cluster_id, on_replaced, self._members.observe)
@@ -217,6 +218,13 @@ class Calls:
         connection = node.connection()
         call = connection.watch(request, advance)
         await self._while_alive(node, connection, call, backoff, Budget(math.inf))
+
+    def nodes_for_renewals(self) -> list[Node]:
+        """Returns the nodes that another thread may call with gRPC, the best one first."""
+        if self._is_in_memory or self.cluster.needs_verification(is_new_work=False):
+            return []
+        best = self._router.choose(Backoff())
+        return sorted(self._router.current(), key=lambda node: (node is not best, node.failed_at))
 
     def explain(self, error: AttemptError) -> str:
         return self._router.explain(error)

@@ -19,7 +19,7 @@ from ._limits import Limits
 from ._loss import REVOKED, SUPERSEDED, Loss
 from ._node import AttemptError, Code
 from ._promise import Promise
-from ._renewer import end_reason
+from ._renewal import end_reason
 from ._threads import warn
 from .v1 import issuer_pb2 as pb
 

@@ -38,6 +38,8 @@ from .v1.issuer_pb2_grpc import IssuerStub, TicketsStub
 # How long after its deadline gRPC may report the end of a call. On a busy machine, a response that
 # came in time may still wait for the GIL.
 _LATE_SECONDS = 1.0
+# That time passes in steps. A stall takes only one, and gRPC's thread can run between them.
+_LATE_STEPS = 10
 # How long gRPC's thread waits for the next call. A fork waits for this too.
 _IDLE_SECONDS = 0.02
 # gRPC has no other sign that a request has not left the process.
@@ -114,8 +116,17 @@ class GrpcConnection(Connection):
         loop = asyncio.get_running_loop()
         done: asyncio.Future[None] = loop.create_future()
         call = await self._start(request, deadline if has_deadline else None, stays_open, done)
+        timer: asyncio.TimerHandle
+
+        def expire(steps: int) -> None:
+            nonlocal timer
+            if steps:
+                timer = loop.call_later(_LATE_SECONDS / _LATE_STEPS, expire, steps - 1)
+            else:
+                complete(done)
+
         try:
-            timer = loop.call_at(deadline + has_deadline * _LATE_SECONDS, complete, done)
+            timer = loop.call_at(deadline, expire, has_deadline * _LATE_STEPS)
             try:
                 await done
             finally:
@@ -177,12 +188,10 @@ class GrpcConnection(Connection):
                 )
             method = self._method(request.DESCRIPTOR.name.removesuffix("Request"))
             timeout = None if deadline is None else deadline - _clock.monotonic()
-            token = self._node.credentials and self._node.credentials.access_token
-            metadata = [("authorization", f"Bearer {token}")] if token else []
             before = is_client_call.set(True)
             try:
                 begin = method if isinstance(request, WatchRequest) else method.future
-                call = begin(request, timeout, metadata, wait_for_ready=False)
+                call = begin(request, timeout, self._node.metadata(), wait_for_ready=False)
             except (RuntimeError, MemoryError) as error:
                 # The thread may not have started. Such a channel stays in `never_finalized`.
                 self.is_retired = self.is_closed = True

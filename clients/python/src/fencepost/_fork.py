@@ -8,12 +8,13 @@ in progress, and cancels those that stay open. The client repeats them after the
 import ctypes
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from . import _clock
-from ._threads import essential
+from ._threads import Signal, essential
 
 # How long calls may take before a fork cancels them. New calls, also renewals, wait meanwhile.
 _FINISH_SECONDS = 0.25
@@ -26,6 +27,10 @@ _POLL_SECONDS = 0.002
 # modules, which Python clears at its exit.
 never_finalized: set[object] = set()
 ctypes.pythonapi.Py_IncRef(ctypes.py_object(never_finalized))
+
+
+class _BlockingCall(NamedTuple):
+    cancel: Callable[[], None]
 
 
 class ForkGate:
@@ -62,6 +67,21 @@ class ForkGate:
                 with self._changed:
                     self._delayed -= 1
                     self._changed.notify_all()
+
+    @contextmanager
+    def blocking_call(self, cancel: Callable[[], None]) -> Iterator[None]:
+        """Surrounds a blocking call. It avoids the mutex, whose holder may wait for the GIL."""
+        call = _BlockingCall(cancel)
+        while True:
+            # A fork announces itself before it reads the calls, so one side sees the other.
+            self._calls[call] = False
+            try:
+                if not self._forking_threads:
+                    yield
+                    return
+            finally:
+                self._remove(lambda _: None, call)
+            Signal().wait(_POLL_SECONDS)
 
     def _remove(self, on_end: Callable[[Any], None], call: Any) -> None:
         try:

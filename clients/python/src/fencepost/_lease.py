@@ -1,21 +1,27 @@
 """A lease: its deadline, and the notification of its loss."""
 
 import asyncio
+import math
 import os
 import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from contextvars import copy_context
-from typing import Protocol
+from functools import partial
+from typing import ParamSpec, Protocol
 
 from . import _clock, _validate
 from ._errors import CallFailedError, FencepostError, LeaseLostError
 from ._events import EventQueue, LeaseEvents
 from ._limits import Duration, Limits
-from ._loss import DETACHED, FORKED, RELEASED, UNPICKLED, Loss, not_renewed
+from ._loss import DETACHED, FORKED, RELEASED, UNPICKLED, Loss, not_renewed, stalled
+from ._notice import Notice
 from ._promise import Promise
+from ._stalls import Stalls
 from ._threads import defer, require_real_threads, require_waiting
 from .guard._fence import Fence
+
+P = ParamSpec("P")
 
 
 class Grant:
@@ -29,6 +35,8 @@ class Grant:
         self.limits = Limits()
         self.caller = 0  # the thread or task whose block has the lock, if there is one
         self.failure = ""  # of the last attempt to renew
+        self.notices: dict[Notice, None] = {}  # those that have not been given yet
+        self.stalls: Stalls | None = None  # set while it is renewed
         self._events: LeaseEvents | None = None
         self._pid = os.getpid()
         self._end_reason: Promise[Loss] = Promise()
@@ -36,6 +44,15 @@ class Grant:
     def remaining(self, now: _clock.Instant) -> float:
         """Returns the seconds until the deadline: shortly before the expiry, or the maximum."""
         return min(self._until_expiry(now), self.limits.until_maximum(now))
+
+    def time_left(self) -> float:
+        """Like `remaining`, but reads the clock, and returns zero after the end."""
+        remaining = self.remaining(_clock.now())
+        return 0.0 if self.loss() else max(remaining, 0.0)
+
+    def stalled_for(self, now: _clock.Instant) -> float:
+        """Returns the seconds of this process's stalls since the last acknowledged request."""
+        return self.stalls.since(self.sent, now) if self.stalls else 0
 
     def _until_expiry(self, now: _clock.Instant) -> float:
         return self.ttl - min(self.ttl / 20, 0.1) - now.since(self.sent)
@@ -48,7 +65,8 @@ class Grant:
             if self.limits.until_maximum(now) <= 0:
                 self.end(self.limits.maximum_loss())
             elif self._until_expiry(now) <= 0:  # Another thread may have moved the maximum.
-                self.end(not_renewed(self.failure))
+                stall = self.stalled_for(now)
+                self.end(stalled(stall) if stall >= self.ttl / 3 else not_renewed(self.failure))
         if self._end_reason.is_done():
             return self._end_reason.get().error(self.fence.resource)
         return None
@@ -56,7 +74,10 @@ class Grant:
     def unwanted_loss(self) -> LeaseLostError | None:
         """Like `loss`, but a lease that its holder has ended is not lost."""
         loss = self.loss()
-        return None if self._has_ended_as(RELEASED, DETACHED) else loss
+        return None if self.is_ended_by_holder() else loss
+
+    def is_ended_by_holder(self) -> bool:
+        return self._has_ended_as(RELEASED, DETACHED)
 
     def is_detached(self) -> bool:
         return self._has_ended_as(DETACHED)
@@ -65,10 +86,21 @@ class Grant:
         return self._end_reason.is_done() and self._end_reason.get() in reasons
 
     def extend(self, sent: _clock.Instant, lease_ms: int) -> None:
-        if not self.loss():
+        # After a stall, two threads renew, and the older response can come last.
+        if not self.loss() and sent.monotonic >= self.sent.monotonic:
             if self._events:
                 self._events.emit("renewed", self._until_expiry(_clock.now()))
             self.ttl, self.sent, self.failure = lease_ms / 1000, sent, ""
+
+    def give_notices(self, remaining: float) -> float:
+        """Gives the notices that are due, and returns the seconds until the next one."""
+        delay = math.inf
+        for notice in self.notices.copy():
+            if remaining <= notice.seconds:
+                notice.give(self)
+            else:
+                delay = min(delay, remaining - notice.seconds)
+        return delay
 
     def record_failure(self, message: str, code: int | None = None) -> None:
         """Records a failed attempt to renew."""
@@ -90,6 +122,7 @@ class Grant:
     def end(self, reason: Loss = RELEASED) -> None:
         """Ends the lease. The first reason is final."""
         self._end_reason.set(reason)
+        self.give_notices(0)
 
     def listen(self, listener: Callable[[LeaseLostError], None]) -> None:
         """Calls `listener`, which must not block, once the lease is lost."""
@@ -161,22 +194,56 @@ class Lease:
 
         After `with`, it runs in a new thread. After `async with`, it runs in that event loop.
         """
+        self._grant.listen(self._notifier(callback))
+
+    def remaining(self) -> float:
+        """Returns the seconds until the lease counts as lost, or reaches its maximum hold.
+
+        It reads the clock, and returns zero once the lease has ended. Renewals raise the result.
+        """
+        return self._grant.time_left()
+
+    def running_out(self, notice: Duration, callback: Callable[[], object]) -> Callable[[], None]:
+        """Calls `callback` once when `remaining` falls below `notice`, or the lease is lost.
+
+        This is no loss, and renewals continue. The callback runs where that of `on_lost` does.
+
+        Args:
+            notice: The seconds that your work needs to stop: up to half the TTL, or up to two
+                thirds of it minus 1.1 s. A healthy lease would fall below a longer notice.
+
+        Returns:
+            A function that cancels the notice, unless it was given already. The end of the hold
+            does so too, but a job that asks for a notice at each step should cancel it itself.
+        """
+        return self._running_out([self._grant], notice, callback)
+
+    def _running_out(
+        self, grants: list[Grant], notice: Duration, callback: Callable[[], object]
+    ) -> Callable[[], None]:
+        pending = Notice(grants, notice, self._notifier(callback))
+        pending.start()
+        return pending.cancel
+
+    def _notifier(self, callback: Callable[P, object]) -> Callable[P, None]:
+        """Returns a function that starts `callback` in a new thread, or in the holder's loop."""
         _validate.callback(callback)
         # The client's thread keeps `notify`, which must not keep the client reachable.
         context, loop = copy_context(), self._loop
 
-        def notify(loss: LeaseLostError) -> None:
+        def notify(*args: P.args, **kwargs: P.kwargs) -> None:
+            call = partial(callback, *args, **kwargs)
             if loop is None:
                 try:
                     require_real_threads()
-                    threading.Thread(target=callback, args=[loss], daemon=True).start()
+                    threading.Thread(target=call, daemon=True).start()
                 except (RuntimeError, FencepostError):  # The holder must still stop.
-                    defer(lambda: callback(loss))
+                    defer(call)
             else:
                 with suppress(RuntimeError):  # The loop is closed, so the block has stopped.
-                    loop.call_soon_threadsafe(callback, loss, context=context)
+                    loop.call_soon_threadsafe(call, context=context)
 
-        self._grant.listen(notify)
+        return notify
 
     def move_at_most(self, at_most: Duration) -> None:
         """Moves the maximum of the hold to this many seconds from now, also if it had none.
@@ -232,6 +299,6 @@ class Lease:
 
 
 def _unpickle(fence: Fence, holder: str) -> Lease:
-    grant = Grant(fence, holder, _clock.now(), 0)
+    grant = Grant(fence, holder, _clock.now(), _validate.SECONDS_MAX * 1000)
     grant.end(UNPICKLED)
     return Lease(grant, None)

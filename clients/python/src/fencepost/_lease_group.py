@@ -50,5 +50,14 @@ class LeaseGroup(Mapping[str, Lease]):
         for lease in self.values():
             lease.on_lost(once)
 
+    def remaining(self) -> float:
+        """Returns the smallest `Lease.remaining` of the group."""
+        return min(lease.remaining() for lease in self.values())
+
+    def running_out(self, notice: Duration, callback: Callable[[], object]) -> Callable[[], None]:
+        """Like `Lease.running_out`: calls `callback` once, for the first lease that runs out."""
+        grants = [lease._grant for lease in self.values()]
+        return next(iter(self.values()))._running_out(grants, notice, callback)
+
     def __repr__(self) -> str:
         return f"<LeaseGroup of {list(self.values())}>"

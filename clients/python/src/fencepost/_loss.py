@@ -28,3 +28,10 @@ def not_renewed(failure: str) -> Loss:
     """Returns the loss at the deadline. `failure` is that of the last attempt, or empty."""
     cause = failure and f": {failure}"
     return Loss("not_renewed", f"no renewal was acknowledged in time{cause}")
+
+
+def stalled(seconds: float) -> Loss:
+    return not_renewed(
+        f"this process was stalled for {seconds:.1f} s; it may have been paused or suspended, short"
+        " of CPU time, collecting garbage, or in long calls that keep the GIL; use a longer TTL"
+    )

@@ -19,7 +19,7 @@ from ._lease import Grant
 from ._loss import REVOKED
 from ._node import AttemptError, Connection, Node
 from ._promise import Promise
-from ._renewer import end_reason
+from ._renewal import end_reason
 from ._runtime import Transport
 from ._threads import essential
 from .v1 import guard_pb2

@@ -228,6 +228,11 @@ class Node:
             self.connections = [*draining, self._connect(self)]
         return self.connections[-1]
 
+    def metadata(self) -> tuple[tuple[str, str], ...]:
+        """Returns the headers of the next attempt."""
+        token = self.credentials and self.credentials.access_token
+        return (("authorization", f"Bearer {token}"),) if token else ()
+
     def retire_if_silent(self, connection: Connection, since: float, is_urgent: bool) -> None:
         """A NAT may have forgotten the connection, and a new one would work.
 

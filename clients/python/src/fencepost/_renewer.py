@@ -9,38 +9,16 @@ from ._call import ATTEMPT_SECONDS, Calls
 from ._call_limit import Budget
 from ._errors import CallFailedError
 from ._lease import Grant
-from ._loss import REVOKED, SUPERSEDED, Loss
+from ._loss import Loss
 from ._node import AttemptError, Code
+from ._renewal import BATCH_MAX, apply_outcomes, renew_request
+from ._stall_renewer import StallRenewer
+from ._stalls import Stalls
 from ._threads import log_error, warn
 from .v1 import issuer_pb2 as pb
 
-# The limit of a RenewRequest.
-_BATCH_MAX = 400
 # Timers stand still during a suspend, so they must read the clock this often.
 _TICK_MAX = 0.1
-
-_END_REASONS = {
-    pb.ENDED_HOW_RELEASED: Loss("released", "another program released it"),
-    pb.ENDED_HOW_EXPIRED: Loss("expired", "it expired"),
-    pb.ENDED_HOW_REVOKED: REVOKED,
-    pb.ENDED_HOW_SUPERSEDED: SUPERSEDED,
-}
-
-
-def end_reason(ended: pb.Ended) -> Loss:
-    return _END_REASONS.get(ended.how, Loss("unknown", "the cluster does not know it"))
-
-
-def renew_request(grants: list[Grant]) -> pb.RenewRequest:
-    # The items have no TTL, because a delayed copy could then shorten the lease.
-    return pb.RenewRequest(
-        items=[
-            pb.RenewItem(
-                resource=grant.fence.resource, holder=grant.holder, token=grant.fence.token
-            )
-            for grant in grants
-        ]
-    )
 
 
 class Renewer:
@@ -50,8 +28,13 @@ class Renewer:
         self._grants: dict[Grant, asyncio.Task[None] | None] = {}
         self._by_resource: dict[str, Grant] = {}
         self._timer: asyncio.TimerHandle | None = None
+        self._stalls = Stalls(_TICK_MAX)
+        self._stall_renewer = StallRenewer(calls, self._stalls, lambda: list(self._grants.copy()))
 
     def add(self, grant: Grant) -> None:
+        if not self._grants:
+            self._stalls.restart(_clock.now())
+        grant.stalls = self._stalls
         self._grants[grant] = None
         self._by_resource[grant.fence.resource] = grant
         self._tick_within(_until_renewal(grant, _clock.now()))
@@ -89,6 +72,8 @@ class Renewer:
             return
         self._tick_within(_TICK_MAX)
         now, delay = _clock.now(), math.inf
+        # Ordinary renewals would only compete with the other threads for the GIL.
+        is_relieved = self._stalls.record_tick(now) and self._stall_renewer.on_stall()
         due_by_ttl = defaultdict(list)
         for grant, renewal in list(self._grants.items()):
             remaining = grant.remaining(now)
@@ -96,7 +81,9 @@ class Renewer:
                 self.remove(grant)
                 continue
             delay = min(delay, remaining)
-            if renewal is None:
+            if grant.notices:
+                delay = min(delay, grant.give_notices(remaining))
+            if renewal is None and not is_relieved:
                 until_renewal = _until_renewal(grant, now)
                 # Renewing a little early gathers leases of about the same age into one call.
                 if until_renewal <= min(grant.ttl / 30, _TICK_MAX):
@@ -105,8 +92,8 @@ class Renewer:
                     delay = min(delay, until_renewal)
         self._tick_within(delay - _clock.now().since(now))
         for due in due_by_ttl.values():
-            for start in range(0, len(due), _BATCH_MAX):
-                self._start(due[start : start + _BATCH_MAX])
+            for start in range(0, len(due), BATCH_MAX):
+                self._start(due[start : start + BATCH_MAX])
 
     def _start(self, batch: list[Grant]) -> None:
         self._grants |= dict.fromkeys(batch, asyncio.create_task(self._renew(batch)))
@@ -155,11 +142,8 @@ class Renewer:
                 for half in filter(None, (batch[::2], batch[1::2])):
                     self._start(half)
             return
-        for grant, outcome in zip(batch, response.outcomes, strict=False):
-            if outcome.HasField("renewed"):
-                grant.extend(sent, outcome.renewed.lease_ms)
-            else:
-                grant.end(end_reason(outcome.ended))
+        apply_outcomes(batch, response, sent)
+        for grant in batch[: len(response.outcomes)]:
             if grant.loss():
                 self.remove(grant)
             else:

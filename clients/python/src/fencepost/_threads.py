@@ -8,7 +8,7 @@ import inspect
 import logging
 import sys
 import threading
-from _thread import allocate_lock
+from _thread import allocate_lock, start_new_thread
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -52,6 +52,11 @@ def spawn(name: str, function: Callable[[], None]) -> None:
     # Tracers pass their current span on to new threads, which outlast it.
     target = partial(Context().run, essential()(function))
     threading.Thread(target=target, name=name, daemon=True).start()
+
+
+def spawn_without_waiting(function: Callable[[], None]) -> None:
+    """Like `spawn`, but keeps the GIL. `Thread.start` waits until the thread has begun."""
+    start_new_thread(Context().run, (essential()(function),))
 
 
 def is_main_thread() -> bool:

@@ -1,0 +1,60 @@
+"""Tells a holder that its time is running out, before its lease is lost."""
+
+from _thread import allocate_lock
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+from . import _validate
+from ._errors import InvalidArgumentError
+from ._limits import Duration
+
+# The margin of the deadline, and the first attempt of a renewal.
+_RENEWAL_SECONDS = 1.1
+
+
+class _Grant(Protocol):
+    ttl: float
+    notices: "dict[Notice, None]"
+
+    def time_left(self) -> float: ...
+
+    def is_ended_by_holder(self) -> bool: ...
+
+
+class Notice:
+    """Calls `notify` once, for the first of its grants that runs out. Any thread may use it."""
+
+    def __init__(
+        self, grants: Sequence[_Grant], notice: Duration, notify: Callable[[], None]
+    ) -> None:
+        self.seconds = _parse(notice, min(grant.ttl for grant in grants))
+        self._grants = grants
+        self._notify = notify
+        self._first = allocate_lock()
+
+    def start(self) -> None:
+        for grant in self._grants:
+            grant.notices[self] = None
+        # A grant that ends from now on finds this notice.
+        for grant in self._grants:
+            if grant.time_left() <= self.seconds:
+                self.give(grant)
+
+    def give(self, grant: _Grant) -> None:
+        self.cancel()
+        if not grant.is_ended_by_holder() and self._first.acquire(blocking=False):
+            self._notify()
+
+    def cancel(self) -> None:
+        for grant in self._grants:
+            grant.notices.pop(self, None)
+
+
+def _parse(notice: Duration, ttl: float) -> float:
+    """Refuses a notice that a healthy lease would give, because it renews after a third."""
+    most = round(max(ttl / 2, ttl * 2 / 3 - _RENEWAL_SECONDS), 4)
+    try:
+        return _validate.seconds("notice", notice, 0, most)
+    except InvalidArgumentError as error:
+        reason = f"{error.reason}; a TTL of {ttl:g} s allows a notice of up to {most:g} s"
+        raise InvalidArgumentError("notice", reason) from None

@@ -1,0 +1,114 @@
+"""Renews leases while long calls of the application keep the GIL.
+
+A thread that releases the GIL may get it back only after the application's next call. An ordinary
+renewal needs it up to five times after it has noted its send time: when gRPC has sent the request,
+when gRPC's thread starts, has read the response and has freed the call, and in the client's loop.
+A lease must outlast two renewals in a row, and so ten such calls.
+
+A blocking call needs the GIL at most three times. So after long stalls, separate threads make such
+calls and apply the outcomes themselves. Each has its own channel, because gRPC keeps the mutex of a
+channel while it waits for the GIL.
+
+These threads report no failures. The ordinary renewals take over as soon as one of them has given
+up, or the loop's timer is on time again.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+import grpc
+
+from . import _clock
+from ._call import Calls
+from ._channel import open_channel
+from ._errors import FencepostError
+from ._fork import gate, never_finalized
+from ._lease import Grant
+from ._node import Node
+from ._renewal import BATCH_MAX, apply_outcomes, renew_request
+from ._stalls import Stalls
+from ._threads import Signal, require_real_threads, spawn_without_waiting
+from .v1.issuer_pb2_grpc import IssuerStub
+
+# A lease is due when stalls have taken this share of its TTL.
+_STALL_SHARE = 0.1
+# The GIL is not fair, so a single thread can miss several turns in a row.
+_THREADS = 2
+# How long a thread and its channel wait for another stall.
+_IDLE_SECONDS = 10.0
+_POLL_SECONDS = 0.1
+
+
+class StallRenewer:
+    def __init__(self, calls: Calls, stalls: Stalls, grants: Callable[[], list[Grant]]) -> None:
+        self._calls = calls
+        self._stalls = stalls
+        self._grants = grants
+        # The numbers of the threads that run. Single operations on a set are atomic.
+        self._running: set[int] = set()
+
+    def on_stall(self) -> bool:
+        """Starts the threads if a lease needs them. Returns whether they were all running."""
+        missing = set(range(_THREADS)) - self._running
+        if missing and self._due() and (nodes := self._calls.nodes_for_renewals()):
+            for number in missing:
+                self._running.add(number)
+                try:
+                    require_real_threads()
+                    spawn_without_waiting(partial(self._run, number, nodes))
+                except (RuntimeError, MemoryError, FencepostError):
+                    self._running.discard(number)
+        return not missing
+
+    def _run(self, number: int, nodes: list[Node]) -> None:
+        """Tries each node once. If all fail, the next stall starts another thread."""
+        try:
+            for node in nodes:
+                # A channel raises ValueError once a fork has closed it.
+                with suppress(grpc.RpcError, ValueError, MemoryError):
+                    if self._renew_at(node):
+                        return
+        finally:
+            self._running.discard(number)
+
+    def _renew_at(self, node: Node) -> bool:
+        """Renews until the stalls or the leases have ended. Returns False to try another node."""
+        tls = node.credentials.tls if node.credentials else None
+        never_finalized.add(channel := open_channel(node.address, node.endpoint, tls))
+        try:
+            renew = IssuerStub(channel).Renew
+            while (batch := self._next_batch()) and not node.closed:
+                # Older versions of gRPC read a response only once this thread has the GIL again.
+                timeout = min(grant.ttl for grant in batch) / 4
+                with gate.blocking_call(cancel=channel.close):
+                    request, sent = renew_request(batch), _clock.now()
+                    response = renew(request, timeout, node.metadata(), wait_for_ready=False)
+                is_own_cluster = response.header.cluster_id == self._calls.cluster.cluster_id
+                if not is_own_cluster or len(response.outcomes) != len(batch):
+                    return False
+                apply_outcomes(batch, response, sent)
+            return not batch
+        finally:
+            channel.close()
+            never_finalized.discard(channel)
+
+    def _next_batch(self) -> list[Grant]:
+        while not (due := self._due()) and self._await_stall():
+            pass
+        return due[:BATCH_MAX]
+
+    def _due(self) -> list[Grant]:
+        """Returns the leases that need a renewal, the most urgent first."""
+        now = _clock.now()
+        due = [g for g in self._grants() if g.stalled_for(now) >= g.ttl * _STALL_SHARE]
+        return sorted((g for g in due if not g.loss()), key=lambda grant: grant.remaining(now))
+
+    def _await_stall(self) -> bool:
+        """Returns False if there is no further stall, or no lease."""
+        began = now = _clock.now()
+        while self._grants() and now.since(began) < _IDLE_SECONDS:
+            Signal().wait(_POLL_SECONDS)  # Tests mock `time.sleep`.
+            if self._stalls.since(began, now := _clock.now()):
+                return True
+        return False

@@ -1,0 +1,214 @@
+"""A process that is stalled keeps its leases if it can, and otherwise names the cause."""
+
+import asyncio
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from conftest import Clock
+from fake_cluster import PATIENCE, FakeCluster, eventually, fail, hang
+
+from fencepost import Client, Lease, LeaseLostError, _clock, _connection, _fork, _renewer
+from fencepost._stall_renewer import StallRenewer
+from fencepost._stalls import Stalls
+
+# The default TTL beside calls of 4 s, on a quarter of the scale. The TTL has room for one more call,
+# because a busy machine shares the GIL less fairly. `usleep` keeps the GIL without using CPU time.
+BUSY_JOB = """
+import ctypes, sys
+sys.path[:0] = sys.argv[2:]
+import fencepost._connection, fencepost._renewer
+fencepost._connection._LATE_SECONDS /= 4
+fencepost._renewer.ATTEMPT_SECONDS /= 4
+with fencepost.Client(sys.argv[1], timeout=60) as client, client.hold("r", ttl=8.6) as lease:
+    for _ in range(26):
+        ctypes.PyDLL(None).usleep(1_000_000)
+        lease.check()
+"""
+
+
+@pytest.fixture(autouse=True)
+def _no_stalls() -> None:
+    """Replaces the fixture that hides stalls."""
+
+
+@pytest.fixture
+def busy_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stands for ordinary renewals that wait for the GIL."""
+    monkeypatch.setattr(_renewer.Renewer, "_start", lambda *_: None)
+
+
+@pytest.fixture
+def renewer(client: Client) -> Iterator[StallRenewer]:
+    client.inspect("r")
+    (worker,) = client._runtime._workers.values()
+    renewer = worker.services.renewer._stall_renewer
+    yield renewer
+    client.close()
+    eventually(lambda: not renewer._running)
+
+
+def message_of(lease: Lease) -> str:
+    with pytest.raises(LeaseLostError) as caught:
+        lease.check()
+    assert caught.value.reason == "not_renewed"
+    return str(caught.value)
+
+
+def at(seconds: float) -> _clock.Instant:
+    return _clock.Instant(seconds, seconds)
+
+
+def test_stalls_add_up_from_a_given_time() -> None:
+    stalls = Stalls(interval=0.1)
+    stalls.restart(at(0))
+    ticks = [stalls.record_tick(at(seconds)) for seconds in (2.1, 2.4, 2.5, 5.6)]
+    assert ticks == [True, False, False, True]
+    assert stalls.since(at(0), at(5.7)) == pytest.approx(5)
+    assert stalls.since(at(2.2), at(5.7)) == pytest.approx(3)
+    assert stalls.since(at(5.6), at(9.7)) == pytest.approx(4)  # The timer has not run yet.
+    stalls.restart(at(100))
+    assert stalls.since(at(0), at(100.1)) == pytest.approx(5)
+
+
+def test_loss_after_a_stall_blames_no_endpoint(
+    cluster: FakeCluster, client: Client, clock: Clock
+) -> None:
+    lease = client.hold("r").acquire()
+    lease._grant.record_failure("check the endpoints, and TLS")
+    clock.advance(42.1)
+    message = message_of(lease)
+    assert "this process was stalled for 42.0 s" in message
+    assert all(word in message for word in ("GIL", "longer TTL"))
+    assert not any(word in message for word in ("endpoints", "TLS"))
+
+
+def test_loss_in_an_outage_names_no_earlier_or_short_stall(
+    cluster: FakeCluster, client: Client, clock: Clock, renewer: StallRenewer
+) -> None:
+    cluster.script("Renew", *[fail("UNAVAILABLE")] * 10_000)
+
+    def advance(seconds: float) -> None:
+        clock.advance(seconds)
+        eventually(lambda: renewer._stalls._last[0] == _clock.now())
+
+    client.hold("other", ttl=3000).acquire()
+    advance(100)
+    lease = client.hold("r", ttl=1.5).acquire()
+    for seconds in (0.5, 0.3, 0.3):
+        advance(seconds)
+    eventually(lambda: lease._grant.failure)
+    clock.advance(0.33)
+    message = message_of(lease)
+    assert "UNAVAILABLE" in message
+    assert "stalled" not in message
+
+
+def test_time_without_leases_is_no_stall(
+    client: Client, clock: Clock, renewer: StallRenewer
+) -> None:
+    clock.advance(100)
+    with client.hold("r"):
+        assert renewer._stalls.since(_clock.Instant(0, 0), _clock.now()) == 0
+
+
+def test_lease_outlasts_calls_that_keep_the_gil(cluster: FakeCluster) -> None:
+    renewed = {"outcomes": [{"renewed": {"lease_ms": 8_600}}]}
+    cluster.script("Renew", *[renewed] * 1000)
+    command = [sys.executable, "-c", BUSY_JOB, ",".join(cluster.endpoints), *sys.path]
+    subprocess.run(command, check=True, timeout=2 * PATIENCE)
+
+
+def test_stall_does_not_discard_a_response_that_has_arrived(
+    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.inspect("r")
+    start, monotonic, proceed = (
+        _connection.GrpcConnection._start,
+        _clock.monotonic,
+        threading.Event(),
+    )
+    monkeypatch.setattr(_connection, "_LATE_SECONDS", PATIENCE)
+
+    async def start_and_stall(*arguments: Any) -> Any:
+        call = await start(*arguments)
+        monkeypatch.setattr(_clock, "monotonic", lambda: monotonic() + 10 * PATIENCE)
+        # gRPC's thread gets its turn only after the loop has run its timers.
+        asyncio.get_running_loop().call_later(0.05, proceed.set)
+        return call
+
+    cluster.script("Inspect", lambda _: proceed.wait(PATIENCE) and None)
+    monkeypatch.setattr(_connection.GrpcConnection, "_start", start_and_stall)
+    client.inspect("r")
+    assert len(cluster.calls["Inspect"]) == 2
+
+
+@pytest.mark.usefixtures("busy_loop", "renewer")
+def test_renewal_after_a_stall_counts_from_its_request(
+    cluster: FakeCluster, client: Client, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("fencepost._stall_renewer._THREADS", 1)
+    cluster.script("Renew", lambda _: clock.advance(2))
+    lease = client.hold("r").acquire()
+    clock.advance(4)
+    eventually(lambda: lease.remaining() == pytest.approx(27.9))
+
+
+def test_ordinary_renewal_takes_over_when_the_stalls_have_ended(
+    cluster: FakeCluster, client: Client, clock: Clock, renewer: StallRenewer
+) -> None:
+    cluster.script("Renew", hang, hang)
+    lease = client.hold("r", ttl=3000).acquire()
+    clock.advance(400)
+    cluster.await_calls("Renew", 2)
+    clock.advance(600)
+    cluster.await_calls("Renew", 3)
+    eventually(lambda: lease.remaining() == pytest.approx(29.9))
+    _fork.gate.close()  # This ends the calls that hang.
+    _fork.gate.open()
+
+
+def test_older_response_does_not_shorten_a_lease(client: Client) -> None:
+    with client.hold("r") as lease:
+        lease._grant.extend(_clock.Instant(-5, -5), 30_000)
+        assert lease.remaining() == pytest.approx(29.9)
+
+
+@pytest.mark.usefixtures("busy_loop")
+@pytest.mark.parametrize("problem", ["foreign", "down"])
+def test_renewal_after_a_stall_accepts_only_a_node_of_the_cluster(
+    cluster: FakeCluster, client: Client, clock: Clock, renewer: StallRenewer, problem: str
+) -> None:
+    lease = client.hold("r").acquire()
+    first = cluster.calls["Acquire"][0].node
+    if problem == "foreign":
+        first.cluster_id = "b" * 32
+    else:
+        first.server.stop(None).wait()
+    clock.advance(4)
+    eventually(lambda: lease.remaining() == pytest.approx(29.9))
+    assert any(call.node is not first for call in cluster.calls["Renew"])
+    if problem == "foreign":
+        first.cluster_id = "a" * 32
+
+
+@pytest.mark.usefixtures("busy_loop", "renewer")
+def test_fork_cancels_a_renewal_after_a_stall(
+    cluster: FakeCluster, client: Client, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_fork, "_CANCEL_SECONDS", PATIENCE)
+    cluster.script("Renew", hang, hang)
+    lease = client.hold("r", ttl=3000).acquire()
+    clock.advance(400)
+    cluster.await_calls("Renew", 2)
+    assert _fork.gate._calls
+    _fork.gate.close()
+    try:
+        assert lease.remaining() == pytest.approx(2599.9)
+        assert len(cluster.calls["Renew"]) == 2
+    finally:
+        _fork.gate.open()
+    eventually(lambda: lease.remaining() == pytest.approx(29.9))
