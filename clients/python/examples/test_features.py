@@ -103,6 +103,8 @@ def test_ticket(client: Client) -> None:
     with pytest.raises(fencepost.TicketRefusedError) as refusal, client.resume(ticket):
         pass
     assert refusal.value.reason == "used"
+    with client.hold("datasets/7", wait=60) as again:  # So look for its record under the lock.
+        assert again.token > retry.token
 
 
 def test_release_a_ticket(client: Client) -> None:
@@ -144,6 +146,21 @@ def test_maximum_hold(client: Client) -> None:
 
     with pytest.raises(fencepost.LeaseLostError):
         job()
+
+
+def test_time_to_stop(client: Client) -> None:
+    with client.hold("mail", ttl=60, at_most=3600) as lease:
+        stop = threading.Event()
+        lease.running_out(20, stop.set)  # One step of the work takes up to 20 s.
+        lease.move_at_most(20.1)  # An outage would have the same effect.
+        assert stop.wait(60)  # Begin no further step.
+        assert 0 < lease.remaining() <= 20
+
+
+def test_reason_of_a_loss(cluster: MemoryCluster, client: Client) -> None:
+    with pytest.raises(fencepost.LeaseLostError) as loss, client.hold("reports"):
+        cluster.revoke("reports")
+    assert loss.value.reason == "revoked"
 
 
 def test_timeout(cluster: MemoryCluster, client: Client) -> None:

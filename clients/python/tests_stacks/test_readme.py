@@ -1,11 +1,14 @@
-"""Runs the README's examples of guards, with a real node and the real schema tools."""
+"""Runs the README's examples, with a real node and the real schema tools."""
 
 import os
 import re
 import subprocess
 import textwrap
+import uuid
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import alembic.command
 import alembic.config
@@ -21,7 +24,7 @@ from sqlalchemy.orm import Session, declarative_base
 from support import Database, example, fence, only
 
 import fencepost
-from fencepost.guard import GuardedTable, StaleTokenError
+from fencepost.guard import GuardedTable, StaleTokenError, dbapi
 from fencepost.guard.django import fenced
 from tests_long.conftest import PACKAGE, PATIENCE
 
@@ -133,6 +136,61 @@ async def test_asyncpg(db, client):
     async with asyncpg.create_pool(db.url(), min_size=1) as pool:
         await run("guard.asyncpg import", client=client)["deposit"](pool)
     assert_has_fenced(db, 10)
+
+
+class Worker:
+    """Runs the README's task, whose work is a deposit."""
+
+    def __init__(self, db: Database, client: fencepost.Client) -> None:
+        db.run("CREATE TABLE done_tasks (id text PRIMARY KEY)")
+        self.task = SimpleNamespace(id="1", resource=f"datasets/{uuid.uuid4()}")
+        self._db, self._client = db, client
+        run("client.hold(task.resource) as", client=client, task=self.task)
+
+    def attempt(self, *, fails: bool = False, is_last: bool = False) -> None:
+        def do_work(connection: Any) -> None:
+            connection.execute("UPDATE accounts SET balance = balance + 10 WHERE id = 1")
+            if fails:
+                raise ConnectionError
+
+        names = {"fencepost": fencepost, "fenced": dbapi.fenced, "do_work": do_work}
+        attempt = run("def attempt", client=self._client, **names)["attempt"]
+        with closing(self._db.connect()) as connection:
+            attempt(self.task, connection, is_last)
+
+    def is_locked(self) -> bool:
+        return self._client.inspect(self.task.resource).token is not None
+
+
+@only("postgresql")
+def test_task_keeps_its_lock_for_a_retry_and_works_once(
+    db: Database, client: fencepost.Client
+) -> None:
+    worker = Worker(db, client)
+    with pytest.raises(ConnectionError):
+        worker.attempt(fails=True)
+    assert worker.is_locked()
+    worker.attempt()
+    worker.attempt()  # a duplicate
+    assert (db.balance(), worker.is_locked()) == (10, False)
+
+
+@only("postgresql")
+def test_last_attempt_of_a_task_releases_the_lock(db: Database, client: fencepost.Client) -> None:
+    worker = Worker(db, client)
+    with pytest.raises(ConnectionError):
+        worker.attempt(fails=True, is_last=True)
+    assert (db.balance(), worker.is_locked()) == (0, False)
+
+
+@only("postgresql")
+def test_task_survives_a_killed_worker(db: Database, client: fencepost.Client) -> None:
+    worker = Worker(db, client)
+    # Like a killed worker, this uses up the ticket, and leaves a lock that expires.
+    with client.resume(worker.task.ticket) as lease:
+        lease.detach(keep=1)
+    worker.attempt()
+    assert (db.balance(), worker.is_locked()) == (10, False)
 
 
 @pytest.mark.parametrize("is_hidden", [True, False])
