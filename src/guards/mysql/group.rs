@@ -6,13 +6,13 @@
 
 use std::{collections::HashMap, mem};
 
-use fencepost_core::{guard::EqualTokens, sequencer::Sequencer};
+use fencepost_core::sequencer::Sequencer;
 use sqlx::{AssertSqlSafe, MySql, MySqlConnection, Row as _};
 
-use crate::sql::{MarksTable, SqlError};
+use crate::sql::{MarksTable, SqlError, comparison};
 
 use super::{
-    marks::{hex_literal, rows_affected},
+    marks::{hex_literal, raise_or_fail, rows_affected, unless_refused},
     snapshots::WITH_SNAPSHOT_ISOLATION,
 };
 
@@ -24,11 +24,8 @@ const SAVEPOINT: &str = "SAVEPOINT fencepost_group";
 /// MariaDB would turn a long list into a join, which may scan the table, and at SERIALIZABLE lock all of it.
 const WITHOUT_JOIN: &str = "/*M!100318 SET STATEMENT in_predicate_conversion_threshold = 0 FOR */ ";
 
-/// The second assignment sees the result of the first, which leaves this condition as it was.
-const ALLOWED: &str = "`issuer` = VALUES(`issuer`) AND `token` <= VALUES(`token`) AND `admissions` = VALUES(`admissions`)";
-
-/// The token and the number of admissions of each resource, as the transaction's snapshot has them.
-type Snapshot = HashMap<Vec<u8>, (i64, i64)>;
+/// The number of admissions of each resource, as the transaction's snapshot has it.
+type Snapshot = HashMap<Vec<u8>, i64>;
 
 /// Raises all marks and returns true, or only locks them.
 pub(super) async fn raise(
@@ -38,23 +35,23 @@ pub(super) async fn raise(
 ) -> Result<bool, SqlError> {
     let snapshot = lock_and_read(connection, marks, group).await?;
     let row = |sequencer: &&Sequencer| {
-        let token = sequencer.token.as_i64();
         // A missing row is newer than the snapshot.
-        let &(mark, admissions) = snapshot.get(sequencer.resource.as_str().as_bytes())?;
-        // `ALLOWED` cannot refuse an equal token.
-        let is_used_up = marks.rules.equal() == EqualTokens::Once && mark == token;
-        (!is_used_up).then(|| values(sequencer, token, admissions))
+        let admissions = snapshot.get(sequencer.resource.as_str().as_bytes())?;
+        Some(values(sequencer, sequencer.token.as_i64(), *admissions))
     };
     let Some(rows) = group.iter().map(row).collect::<Option<Vec<_>>>() else {
         return Ok(false);
     };
-    // An INSERT visits exactly these rows, where an UPDATE might scan and lock the whole table.
-    let raise = format!(
-        "`token` = IF({ALLOWED}, VALUES(`token`), `token`), `admissions` = `admissions` + ({ALLOWED})"
+    let passes = comparison(&marks.rules);
+    let allowed = format!(
+        "`issuer` = VALUES(`issuer`) AND `token`{passes}VALUES(`token`) AND `admissions` = VALUES(`admissions`)"
     );
+    let raise = raise_or_fail(&allowed, "VALUES(`token`)");
     for rows in rows.chunks(MARKS_MAX) {
-        // A changed row counts 2, and any other less.
-        if rows_affected(connection, upsert(marks, rows, &raise)).await? != 2 * rows.len() as u64 {
+        // An INSERT visits exactly these rows, where an UPDATE might scan and lock the whole table.
+        let count = rows_affected(connection, upsert(marks, rows, &raise)).await;
+        // Each raised mark counts at least 2.
+        if unless_refused(count)?.is_none_or(|count| count < 2 * rows.len() as u64) {
             rows_affected(connection, format!("ROLLBACK TO {SAVEPOINT}")).await?;
             return Ok(false);
         }
@@ -85,15 +82,14 @@ async fn lock_and_read(
     for part in group.chunks(MARKS_MAX) {
         let names = part.iter().map(|each| hex_literal(each.resource.as_str()));
         message += &format!(
-            "{WITHOUT_JOIN}SELECT `resource`, `token`, `admissions` FROM {} FORCE INDEX (PRIMARY) WHERE `resource` IN ({})",
+            "{WITHOUT_JOIN}SELECT `resource`, `admissions` FROM {} FORCE INDEX (PRIMARY) WHERE `resource` IN ({})",
             marks.table.quoted::<MySql>(),
             names.collect::<Vec<_>>().join(", ")
         );
         let read = sqlx::raw_sql(AssertSqlSafe(mem::take(&mut message)));
         for row in read.fetch_all(&mut *connection).await? {
             // A table that an ORM has created may have other types of text and numbers.
-            let number = |column: usize| row.try_get_unchecked::<i64, _>(column);
-            snapshot.insert(row.try_get_unchecked(0)?, (number(1)?, number(2)?));
+            snapshot.insert(row.try_get_unchecked(0)?, row.try_get_unchecked(1)?);
         }
     }
     Ok(snapshot)

@@ -7,7 +7,13 @@ use sqlx::{AssertSqlSafe, MySql, MySqlConnection, Row as _};
 
 use crate::sql::{MarksTable, SqlError, TableName, comparison};
 
-use super::snapshots::{WITH_SNAPSHOT_ISOLATION, map_snapshot_error};
+use super::{
+    error_number,
+    snapshots::{WITH_SNAPSHOT_ISOLATION, map_snapshot_error},
+};
+
+/// ER_DATA_OUT_OF_RANGE, which [`raise_or_fail`] causes.
+const ER_DATA_OUT_OF_RANGE: u16 = 1690;
 
 /// The transaction read before it was fenced, and another holder was admitted in between.
 pub(super) const OLD_SNAPSHOT: SqlError = SqlError::Isolation {
@@ -59,8 +65,8 @@ pub(super) async fn raise(
 /// Raises a mark on a server that refuses old snapshots itself.
 ///
 /// One INSERT does nearly all of it: it locks, checks and raises the mark of an existing row, and reports two
-/// affected rows. It reports fewer if the token is refused, or if the row is new, which it creates without a
-/// mark. An UPDATE then distinguishes these two cases, and raises the new mark.
+/// affected rows. It fails if the token is refused. It reports one row if that is new, which it creates without
+/// a mark. An UPDATE then raises the new mark.
 ///
 /// An UPDATE alone would be slightly cheaper. But for a missing row it locks the gap, and two first
 /// admissions would deadlock.
@@ -80,22 +86,39 @@ async fn raise_with_server_check(
     let issuer = hex_literal(sequencer.issuer.as_str());
     let token = sequencer.token.as_i64();
     let passes = comparison(&marks.rules);
-    // The token comes last: MySQL evaluates assignments from left to right.
     let allowed = format!("`issuer` = {issuer} AND `token`{passes}{token}");
     let insert = format!(
         "{WITH_SNAPSHOT_ISOLATION}INSERT INTO {table} (`resource`, `issuer`, `token`, `admissions`) \
-             VALUES ({resource}, {issuer}, 0, 0) ON DUPLICATE KEY UPDATE \
-             `admissions` = `admissions` + ({allowed}), `token` = IF({allowed}, {token}, `token`)"
+             VALUES ({resource}, {issuer}, 0, 0) ON DUPLICATE KEY UPDATE {}",
+        raise_or_fail(&allowed, &token.to_string())
     );
-    if rows_affected(connection, insert).await? > 1 {
-        return Ok(true);
+    match unless_refused(rows_affected(connection, insert).await)? {
+        None => return Ok(false),
+        Some(2..) => return Ok(true),
+        Some(_) => {}
     }
-    // The row is locked. It is new, or the server has compared it with the snapshot.
+    // The row is new, and locked.
     let update = format!(
         "UPDATE {table} SET `token` = {token}, `admissions` = `admissions` + 1 \
              WHERE `resource` = {resource} AND {allowed}"
     );
     Ok(rows_affected(connection, update).await? > 0)
+}
+
+/// The assignments of an `ON DUPLICATE KEY UPDATE` that raise a mark, or else fail the statement by an overflow, in
+/// every SQL mode. The row count cannot show a refusal: with system versioning, or a trigger that sets a timestamp, a
+/// row counts as changed even if the assignments leave it as it is.
+pub(super) fn raise_or_fail(allowed: &str, token: &str) -> String {
+    // The token comes last: MySQL evaluates assignments from left to right.
+    format!("`admissions` = `admissions` + SIGN(~0 + IF({allowed}, 0, 1)), `token` = {token}")
+}
+
+/// The row count of a statement with [`raise_or_fail`], or `None` if it has refused a token and changed nothing.
+pub(super) fn unless_refused(count: Result<u64, SqlError>) -> Result<Option<u64>, SqlError> {
+    match count {
+        Err(error) if error_number(&error) == Some(ER_DATA_OUT_OF_RANGE) => Ok(None),
+        count => count.map(Some),
+    }
 }
 
 /// Runs a statement without parameters and returns the number of affected rows.

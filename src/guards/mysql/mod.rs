@@ -14,7 +14,7 @@ use fencepost_core::sequencer::Sequencer;
 use sqlx::{
     Arguments as _, MySql, MySqlConnection, TypeInfo as _,
     error::BoxDynError,
-    mysql::{MySqlArguments, MySqlTypeInfo},
+    mysql::{MySqlArguments, MySqlDatabaseError, MySqlTypeInfo},
 };
 
 use crate::enforcement;
@@ -125,5 +125,15 @@ impl Driver for MySql {
 
     fn raise_error(_table: &TableName) -> SqlError {
         marks::OLD_SNAPSHOT
+    }
+}
+
+/// The server's own number of an error.
+fn error_number(error: &SqlError) -> Option<u16> {
+    match error {
+        SqlError::Database(sqlx::Error::Database(error)) => error
+            .try_downcast_ref::<MySqlDatabaseError>()
+            .map(MySqlDatabaseError::number),
+        _ => None,
     }
 }

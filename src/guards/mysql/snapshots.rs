@@ -5,9 +5,11 @@
 //! several release series, and at first did not detect changes made while the transaction waited for the row.
 //! Only releases known to check again after the wait are trusted. MySQL has no such setting.
 
-use sqlx::{MySqlConnection, mysql::MySqlDatabaseError};
+use sqlx::MySqlConnection;
 
 use crate::sql::{Driver as _, SqlError, Statement};
+
+use super::error_number;
 
 /// The prefix that enables the check for one statement, regardless of the session's setting.
 pub(super) const WITH_SNAPSHOT_ISOLATION: &str =
@@ -59,16 +61,9 @@ fn is_fixed_release(version: &str) -> bool {
 
 /// Replaces the error of a refused snapshot by `old` and returns any other as it is.
 pub(super) fn map_snapshot_error(error: SqlError, old: SqlError) -> SqlError {
-    let number = match &error {
-        SqlError::Database(sqlx::Error::Database(error)) => error
-            .try_downcast_ref::<MySqlDatabaseError>()
-            .map(MySqlDatabaseError::number),
-        _ => None,
-    };
-    if number == Some(ER_CHECKREAD) {
-        old
-    } else {
-        error
+    match error_number(&error) {
+        Some(ER_CHECKREAD) => old,
+        _ => error,
     }
 }
 

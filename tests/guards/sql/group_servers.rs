@@ -12,7 +12,7 @@ use fencepost_testing::{
 };
 use sqlx::{Connection as _, MySql, Postgres};
 
-use crate::fixtures::{rules, sequencer_for};
+use crate::fixtures::{rules, sequencer_for, stale};
 
 use super::{
     database::{Database, TestDialect},
@@ -36,6 +36,7 @@ mod mysql {
     super::on_database!(marks_are_locked_in_the_order_of_their_bytes, MySql, new);
     super::on_database!(an_old_snapshot_is_refused, MySql, new);
     super::on_database!(a_large_group_locks_no_other_mark, MySql, new);
+    super::on_database!(a_changed_row_is_no_proof_of_admission, MySql, new);
 
     #[tokio::test]
     async fn a_group_takes_two_round_trips() {
@@ -157,6 +158,31 @@ async fn a_large_group_locks_no_other_mark(database: Database<MySql>) {
     let _tx = guard.fenced_all(tx, &group).await.unwrap().unwrap();
     MySql::run(&mut small, MySql::IMPATIENT).await.unwrap();
     present(&guard, &mut small, &beside).await.unwrap();
+}
+
+/// In these tables, the server counts a row as changed even if its token is refused.
+async fn a_changed_row_is_no_proof_of_admission(database: Database<MySql>) {
+    let timestamp = "ALTER TABLE fencing_marks ADD updated_at DATETIME(6);
+        CREATE TRIGGER touch BEFORE UPDATE ON fencing_marks FOR EACH ROW SET NEW.updated_at = NOW(6)";
+    // MySQL ignores this comment.
+    let versioning = "ALTER TABLE fencing_marks /*M! ADD SYSTEM VERSIONING */";
+    for change in [timestamp, versioning] {
+        let (guard, mut connection) = (database.marks(rules()).await, database.connect().await);
+        database.run(change).await;
+        MySql::run(&mut connection, "SET sql_mode = ''")
+            .await
+            .unwrap();
+        for token in [5, 6] {
+            let valid = group(&[("a", token), ("b", token)]);
+            present(&guard, &mut connection, &valid).await.unwrap();
+        }
+        for late in [group(&[("b", 5)]), group(&[("a", 7), ("b", 5)])] {
+            let refused = present(&guard, &mut connection, &late).await;
+            assert_eq!(refused, Err(("b".to_owned(), stale(5, 6))), "{change}");
+        }
+        assert_eq!(tokens::<MySql>(&mut connection).await, [6, 6]);
+        database.run("DROP TABLE fencing_marks").await;
+    }
 }
 
 /// The iterator that selects the sequencers of held locks does not keep a task from being spawned.

@@ -181,13 +181,15 @@ async fn a_refusal_in_a_nested_transaction_undoes_its_marks<DB: TestDialect>(
     assert_eq!(tokens::<DB>(&mut connection).await, [5, 5]);
 }
 
+/// With this rule, a mark that an earlier statement has raised would refuse its own token.
 async fn a_group_may_be_larger_than_a_statement<DB: TestDialect>(database: Database<DB>) {
-    let (guard, mut connection) = (database.marks(rules()).await, database.connect().await);
+    let once = rules().equal_tokens(EqualTokens::Once);
+    let (guard, mut connection) = (database.marks(once).await, database.connect().await);
     let mut group = numbered(2_001, 5);
     present(&guard, &mut connection, &group).await.unwrap();
     group = numbered(2_001, 6);
     group[1_001] = sequencer_for("bank", "1001", 4);
     let refused = present(&guard, &mut connection, &group).await;
-    assert_eq!(refused, Err(("1001".to_owned(), stale(4, 5))));
+    assert_eq!(refused, Err(("1001".to_owned(), stale(4, 6))));
     assert_eq!(tokens::<DB>(&mut connection).await, [5; 2_001]);
 }

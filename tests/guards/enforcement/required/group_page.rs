@@ -73,14 +73,23 @@ async fn follow_in_mysql(session: &mut Session, issuer: &str, tokens: [u64; 2]) 
         let (resource, admissions) = row.split_once(',').unwrap();
         raise = raise.replace(&resource.replace("accounts/", ":admissions"), admissions);
     }
-    let is_admitted = !raise.contains(":admissions") && session.run(&raise).await.unwrap() == 4;
+    let raise = raise
+        .replace(":admissions1", "-1")
+        .replace(":admissions2", "-1");
+    let error = session
+        .run(&raise)
+        .await
+        .err()
+        .map(|error| error.to_string());
+    assert!(error.iter().all(|text| text.contains("1690")), "{error:?}");
+    let is_admitted = error.is_none();
     let ending = if is_admitted { "COMMIT" } else { "ROLLBACK" };
     session.all(&[ending]).await;
     is_admitted
 }
 
 #[tokio::test]
-async fn the_statements_for_mysql_count_only_admitted_marks() {
+async fn the_statements_for_mysql_admit_all_or_fail() {
     let database = TestDatabase::fresh(Dialect::MySql, "group").await;
     let (mut session, mut other) = (database.session().await, database.session().await);
     let table = GuardTableScript::new(Dialect::MySql, MARKS).unwrap();
