@@ -6,7 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import fencepost.client.FencepostClient;
 import fencepost.client.Lease;
 import fencepost.client.MemoryCluster;
-import fencepost.client.TicketRefusedException;
 import fencepost.guard.SpringGuard;
 import fencepost.guard.StaleTokenException;
 import fencepost.shedlock.FencepostLockProvider;
@@ -20,6 +19,7 @@ import java.nio.file.Path;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicBoolean;
 import javax.sql.DataSource;
 import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
 import org.hibernate.SessionFactory;
@@ -82,6 +82,15 @@ class ReadmeTest {
     // README: row-mapping
   }
 
+  private static final class Task {
+    final String id = UUID.randomUUID().toString();
+    String ticket;
+  }
+
+  private record Worker(FencepostClient client, SpringGuard guard, JdbcTemplate jdbc) {
+    // README: ticket-worker
+  }
+
   private interface Example {
     void run(Lease lease) throws Exception;
   }
@@ -91,6 +100,7 @@ class ReadmeTest {
     database = Database.withoutMarks("postgresql");
     String[] flyway = Readme.migration(database, project).toArray(String[]::new);
     context = Boot.start(database, List.of(JpaBeans.class, Beans.class, Bank.class), flyway);
+    database.execute("CREATE TABLE done_tasks (id text PRIMARY KEY)");
   }
 
   @AfterAll
@@ -128,64 +138,90 @@ class ReadmeTest {
   }
 
   @Test
-  void ticketSurvivesAnErrorOfTheWorkAndRefusesADuplicate() throws Exception {
-    Bank bank = context.getBean(Bank.class);
-    var failing =
-        new Bank() {
-          @Override
-          public void deposit(Lease lease, long amount) {
-            throw new QueryTimeoutException("the database is busy");
-          }
-        };
-    Queue<String> tasks = new ArrayDeque<>();
-    send(fencepost, tasks);
-    tasks.add(tasks.element());
-    work(fencepost, failing, tasks);
-    assertThrows(TicketRefusedException.class, () -> work(fencepost, bank, tasks));
-    work(fencepost, bank, tasks);
+  void ticketSurvivesAnErrorOfTheWorkAndItsDuplicateChangesNothing() throws Exception {
+    Task task = send(fencepost);
+    String first = task.ticket;
+    assertThrows(QueryTimeoutException.class, () -> failingWorker().run(task, false));
+    assertThrows(NotAcquiredException.class, () -> fencepost.hold("accounts/1"));
+    fencepost.renewTicket(task.ticket);
+    worker(fencepost).run(task, false);
+    task.ticket = first;
+    worker(fencepost).run(task, false);
     assertEquals(110, database.balance());
-    assertEquals(0, tasks.size());
+  }
+
+  @Test
+  void lastAttemptReleasesTheLock() throws Exception {
+    Task task = send(fencepost);
+    assertThrows(QueryTimeoutException.class, () -> failingWorker().run(task, true));
+    fencepost.hold("accounts/1").close();
+  }
+
+  @Test
+  void taskSurvivesKilledWorker() throws Exception {
+    Task task = send(fencepost);
+    // Nothing renews this grant, as after a kill.
+    fencepost.resume(task.ticket).detach(Duration.ofSeconds(1));
+    worker(fencepost).run(task, false);
+    assertEquals(110, database.balance());
   }
 
   @Test
   void ticketSurvivesAnOutage() throws Exception {
-    var deposits = new ArrayList<Long>();
-    var bank =
-        new Bank() {
-          @Override
-          public void deposit(Lease lease, long amount) {
-            deposits.add(amount);
-          }
-        };
-    try (var cluster = MemoryCluster.isolated()) {
-      Queue<String> tasks = new ArrayDeque<>();
+    try (var cluster = MemoryCluster.isolated(ISSUER)) {
+      // Its tokens are below those of the other tests.
+      database.execute("DELETE FROM fencing_marks");
       FencepostClient client = cluster.client();
-      send(client, tasks);
+      Task task = send(client);
       cluster.setAvailable(false);
-      work(client, bank, tasks);
+      assertThrows(CallFailedException.class, () -> worker(client).run(task, false));
       cluster.setAvailable(true);
-      work(client, bank, tasks);
-      assertEquals(List.of(10L), deposits);
+      worker(client).run(task, false);
+      assertEquals(110, database.balance());
     }
   }
 
   @Test
   void ownerFindsItsTicket() throws Exception {
     FencepostClient client = fencepost;
-    Queue<String> tasks = new ArrayDeque<>();
+    var task = new Task();
     // README: ticket-owner
-    assertEquals(Optional.of(tasks.element()), ticket);
-    work(client, context.getBean(Bank.class), tasks);
+    assertEquals(Optional.of(task.ticket), ticket);
+    worker(client).run(task, false);
     assertEquals(110, database.balance());
   }
 
-  private static void send(FencepostClient client, Queue<String> tasks) throws Exception {
+  private static Task send(FencepostClient client) throws Exception {
+    var task = new Task();
     // README: ticket
+    return task;
   }
 
-  private static void work(FencepostClient client, Bank bank, Queue<String> tasks)
-      throws Exception {
-    // README: ticket-worker
+  private Worker worker(FencepostClient client) {
+    return new Worker(client, guard, jdbc);
+  }
+
+  private Worker failingWorker() {
+    var failing =
+        new JdbcTemplate(dataSource) {
+          @Override
+          public int update(String sql, Object... values) {
+            throw new QueryTimeoutException("the database is busy");
+          }
+        };
+    return new Worker(fencepost, guard, failing);
+  }
+
+  @Test
+  void noticeSetsTheFlag() throws Exception {
+    var stop = new AtomicBoolean();
+    try (Lease lease = fencepost.hold("newsletter")) {
+      // README: running-out
+      lease.moveAtMost(Duration.ofMillis(9_999));
+      while (!stop.get()) {
+        Thread.sleep(1);
+      }
+    }
   }
 
   @Test
