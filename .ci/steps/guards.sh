@@ -1,16 +1,30 @@
 # shellcheck shell=bash
 # The guards with real drivers, frameworks and stores. All steps but `payment` are long.
 
-# The recipe of docs/guards/unfenced-calls.md. Also lints the other recipes in Python.
+# The recipes of docs/guards/unfenced-calls.md and outages.md, with clusters in memory. Also lints the other recipes in Python.
 step_payment() {
-    local python="$PWD/target/payment-recipe" client="$PWD/clients/python" tests=tests/recipes/test_payment.py
-    .ci/clients/python environment "$python" -c "$client/constraints.txt" -e "$client" mypy pytest ruff
-    lint_python_recipes "$python" examples/recipes "$tests"
-    "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/payment.py "$tests"
-    PYTHONPATH=examples/recipes "$python/bin/python" -B -m pytest --quiet -p no:cacheprovider "$tests"
+    local python="$PWD/target/payment-recipe"
+    install_python_client "$python" mypy ruff
+    lint_python_recipes "$python" examples/recipes tests/recipes/*.py
+    "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{leader,payment}.py tests/recipes/*.py
+    PYTHONPATH=examples/recipes "$python/bin/python" -B -m pytest --quiet -p no:cacheprovider \
+        tests/recipes/test_{leader_in_memory,payment}.py
+    go_examples vet ./leader
+    go_examples test -vet=off ./leader
 }
 
-# The recipes of docs/guards/other-stacks.md and redis.md.
+# install_python_client DIRECTORY PACKAGE...: creates an environment in which the client of this checkout can be tested.
+install_python_client() {
+    local client="$PWD/clients/python"
+    .ci/clients/python environment "$1" -c "$client/constraints.txt" -e "$client" 'psycopg[binary]' pytest "${@:2}"
+}
+
+# With the settings of .ci/clients/go, so that both share Go's cache.
+go_examples() {
+    CGO_ENABLED=0 GOWORK=off go -C clients/go/examples "$@"
+}
+
+# The recipes of docs/guards/other-stacks.md, redis.md and outages.md.
 step_recipes() {
     php -r 'exit((int) !extension_loaded("pdo_pgsql"));' &>/dev/null || apt_install php-cli php-pgsql
     ruby -r active_record -r pg -e '' 2>/dev/null || apt_install ruby ruby-activerecord ruby-pg
@@ -25,7 +39,10 @@ step_recipes() {
         install -D -m 644 -t "$packages" tests/recipes/package{,-lock}.json
         (cd "$packages" && npm ci --ignore-scripts --no-audit --no-fund && cp package-lock.json node_modules/.installed-lock)
     fi
-    FENCEPOST_BINARY="$(debug_binary)" tests/recipes/run "$packages" "$python"
+    local leaders="$PWD/target/leader-recipe"
+    install_python_client "$leaders"
+    go_examples build -ldflags=-w -o "$leaders/bin/go-leader" ./leader
+    FENCEPOST_BINARY="$(debug_binary)" tests/recipes/run "$packages" "$python" "$leaders"
 }
 
 # install_python_recipe DIRECTORY RECIPE REQUIREMENTS: creates an environment, and copies the recipe into it.
