@@ -34,7 +34,7 @@ inputs() {
     guards) files "${guard_test[@]}" tests/{guards,compatibility/releases} docs/guards ;;
     probe) files "${guard_test[@]}" src/probe tests/probe tests/system/probe ;;
     page) files .ci/ui src/cli/commands/ui/page tests/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
-    payment) files .ci/steps/guards.sh "${python_tools[@]}" clients/python/src examples/recipes tests/recipes ;;
+    payment) files .ci/steps/guards.sh "${python_tools[@]}" clients/python/src examples/recipes tests/recipes clients/go ;;
     alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/alerts-test.yaml ;;
     chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh,render} docs/kubernetes.md ;;
     logrotate) files "${deploy_test[@]}" deploy/{logrotate,three-nodes.toml} tests/deploy/logrotate ;;
