@@ -9,14 +9,14 @@ import { PrismaClient as SqliteClient } from "../generated/sqlite/client.js";
 import { BUSY_TIMEOUT_MS, interpret, locate, type Stack } from "./interpreter.js";
 
 /** The three clients have the same models, so one type serves for all. */
-export function prismaClient(url?: string): PrismaClient {
+export function prismaClient(url?: string, useTextProtocol = false): PrismaClient {
   const { dialect, address } = locate(url);
   // The scenario pauses inside transactions.
   const transactionOptions = { maxWait: 600_000, timeout: 600_000 };
   if (dialect === "postgres") return new PrismaClient({ adapter: new PrismaPg(address), transactionOptions });
   const client: unknown =
     dialect === "mysql"
-      ? new MysqlClient({ adapter: new PrismaMariaDb(address), transactionOptions })
+      ? new MysqlClient({ adapter: new PrismaMariaDb(address, { useTextProtocol }), transactionOptions })
       : new SqliteClient({
           adapter: new PrismaBetterSqlite3({ url: address, timeout: BUSY_TIMEOUT_MS }),
           transactionOptions,
@@ -24,8 +24,8 @@ export function prismaClient(url?: string): PrismaClient {
   return client as PrismaClient;
 }
 
-export function prismaStack(url?: string): Stack<Prisma.TransactionClient> {
-  const prisma = prismaClient(url);
+export function prismaStack(url?: string, useTextProtocol = false): Stack<Prisma.TransactionClient> {
+  const prisma = prismaClient(url, useTextProtocol);
   return {
     database: prisma,
     begin: (_, body) => prisma.$transaction(body),

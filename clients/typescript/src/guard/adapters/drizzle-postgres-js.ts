@@ -4,6 +4,7 @@
 import { sharedByCopies } from "../../copies.js";
 import { TransactionError } from "../errors.js";
 import { warnMissing } from "../transactions/missing.js";
+import { inlined, type Statement } from "../transactions/statement.js";
 import type { Handle } from "./drizzle-handle.js";
 
 /** Postgres.js makes one for each transaction and each savepoint. Drizzle uses only these functions. */
@@ -18,6 +19,13 @@ const parents = sharedByCopies("drizzle-postgres-js.parents", new WeakMap<Scope,
 export function scopeOf(tx: Handle): Scope | undefined {
   const client = tx.session?.client;
   return client && "unsafe" in client && "savepoint" in client ? (client as Scope) : undefined;
+}
+
+/** Postgres.js needs a second round trip for parameters. These literals mean the same under every setting. */
+export function inOneStep(statement: Statement): Statement {
+  const escape = (character: string) => `\\x${character.charCodeAt(0).toString(16)}`;
+  const text = inlined(statement, (value) => `E'${String(value).replace(/['\\?]/g, escape)}'`);
+  return { ...statement, text, values: [] };
 }
 
 /** Returns the outermost known scope, which identifies the transaction in all its savepoints. */

@@ -12,7 +12,7 @@ import { raiseOnly, runBlock, type Transaction } from "../transactions/transacti
 import { withoutCache } from "./drizzle-cache.js";
 import { commitGate, type CommitGate } from "./drizzle-commit.js";
 import { dialectOf, savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
-import { closeAtReconnect, closeWhen, outermost, pendingIf, scopeOf } from "./drizzle-postgres-js.js";
+import { closeAtReconnect, closeWhen, inOneStep, outermost, pendingIf, scopeOf } from "./drizzle-postgres-js.js";
 import { fencedSync, raiseMarkSync } from "./drizzle-sync.js";
 
 /** A database or a transaction of Drizzle. */
@@ -84,8 +84,10 @@ async function own<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Ha
     closeWhen(scopeOf(tx), () => ended);
     // On a single connection, the database has the same session.
     const shared = !db.session || tx.session === db.session;
+    const hasSnapshot = (settings as { withConsistentSnapshot?: boolean } | undefined)?.withConsistentSnapshot;
+    const isFresh = !shared && !hasSnapshot && connectionOf(tx) !== undefined;
     try {
-      const result = await runBlock(transactionOf(tx), "owner", marks, () => watch(tx, work, shared));
+      const result = await runBlock(transactionOf(tx), "owner", marks, () => watch(tx, work, shared), isFresh);
       if (dialectOf(tx) === "postgres") await checkCommit(tx);
       return result;
     } finally {
@@ -172,7 +174,7 @@ function transactionOf(tx: Handle): Transaction {
     emitter: connection?.emitter,
     nested: savepoints.length > 0,
     async run(statement) {
-      const response = await send(tx, statement);
+      const response = await send(tx, scopeOf(tx) ? inOneStep(statement) : statement);
       closeAtReconnect(scopeOf(tx), response);
       if (dialect === "mysql") return mysqlResult(statement, response);
       return Array.isArray(response) ? (response as unknown[]) : (response as { rows?: unknown } | undefined)?.rows;

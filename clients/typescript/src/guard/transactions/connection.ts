@@ -6,7 +6,7 @@ import { TransactionError } from "../errors.js";
 import { surviveDisconnect } from "./disconnect.js";
 import { warnMissing } from "./missing.js";
 import { drained, enqueue } from "./mysql-queue.js";
-import { controlsTransaction, mysqlIsIdle, mysqlResult, numbered } from "./statement.js";
+import { controlsTransaction, inlined, mysqlIsIdle, mysqlResult, numbered } from "./statement.js";
 import { abortInSql, abortStatements, afterBlock, endedInBlock, fail, type Transaction } from "./transaction.js";
 
 export interface PgClient {
@@ -18,7 +18,6 @@ export interface PgClient {
 
 export interface MysqlConnection {
   query(text: string): Promise<unknown>;
-  execute(text: string, values: (string | Buffer)[]): Promise<unknown>;
   /** The connection that this promise wrapper belongs to. */
   connection?: object;
 }
@@ -85,10 +84,8 @@ export function mysqlConnection(handle: MysqlConnection, savepoints: string[] = 
     identity: client.connection ?? client,
     emitter: client.connection ?? client,
     nested: savepoints.length > 0,
-    async run(statement) {
-      const { text, values } = statement;
-      return mysqlResult(statement, await (values.length > 0 ? client.execute(text, values) : client.query(text)));
-    },
+    // `execute` would keep a prepared statement for each number of marks.
+    run: async (statement) => mysqlResult(statement, await client.query(inlined(statement, mysqlLiteral))),
     // These are queued together, because a statement of another task would commit between them.
     abort: () => Promise.all(abortStatements("mysql", savepoints).map((text) => client.query(text))),
     async state() {
@@ -99,6 +96,11 @@ export function mysqlConnection(handle: MysqlConnection, savepoints: string[] = 
   };
   surviveDisconnect(connection.identity);
   return connection;
+}
+
+/** Bytes are names, and text is a number. Neither literal needs escaping, so no setting of the session changes it. */
+function mysqlLiteral(value: string | Buffer): string {
+  return typeof value === "string" ? String(BigInt(value)) : `X'${value.toString("hex")}'`;
 }
 
 /** Runs `use`, unless another task is using the connection: the first to commit would end the transaction of both. */

@@ -34,6 +34,15 @@ export function isOldSnapshot(error: unknown): boolean {
   return original(error).code === "1020";
 }
 
+/** Whether a sum is too large for MySQL. The server may translate the message, and a driver may drop the code. */
+export function isOverflow(error: unknown): boolean {
+  const { code, message } = original(error);
+  return code === "1690" || message.includes("BIGINT value is out of range");
+}
+
+/** Whether MySQL lacks the index that a hint names. */
+export const isMissingIndex = (error: unknown): boolean => original(error).code === "1176";
+
 /** Whether MySQL has rolled back the whole transaction, so that each later statement would commit by itself. */
 export function hasRolledBack(error: unknown): boolean {
   const { code } = original(error);

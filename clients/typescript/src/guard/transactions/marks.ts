@@ -1,13 +1,17 @@
-// The table of marks, and the statements that raise a mark. docs/reference/sql.md explains them.
+// The table of marks, and the steps that raise marks. docs/reference/sql.md explains them.
 
 import { FencepostError, InvalidArgumentError } from "../../errors.js";
 import { ForeignTokenError, MissingTableError, OldSnapshotError, StaleTokenError } from "../errors.js";
 import { tableName, type Mark, type Marks } from "./arguments.js";
-import { isMissingTable, isOldSnapshot, isTriggerRefusal } from "./database-errors.js";
-import { firstValue, type Dialect, type Statement } from "./statement.js";
+import { isMissingIndex, isMissingTable, isOldSnapshot, isTriggerRefusal } from "./database-errors.js";
+import { lock, raiseFresh, raiseLocked } from "./mysql-marks.js";
+import { firstValue, firstValues, type Dialect, type Steps } from "./statement.js";
 
-/** Yields statements, and takes their results. So synchronous and asynchronous drivers share it. */
-type Steps<T> = Generator<Statement, T, unknown>;
+/**
+ * The most marks in one statement. In MySQL, 1,000 of the longest names need 2 MB, and a packet may have at least 4 MB
+ * by default. PostgreSQL takes any number in three parameters. SQLite has no round trips to save.
+ */
+const BATCH_MAX = { postgres: Infinity, mysql: 1000, sqlite: 1 };
 
 const DEFINITIONS = {
   postgres: `(
@@ -37,26 +41,54 @@ export function marksTableSql(dialect: Dialect | "postgresql" | "mariadb", table
   return `CREATE TABLE IF NOT EXISTS ${quoted(known, tableName(table))} ${DEFINITIONS[known]}`;
 }
 
-/** Raises all marks, or throws the first refusal. The caller must then end the transaction. */
-export function* raiseAll(dialect: Dialect, { table, issuer, marks }: Marks): Steps<void> {
+/**
+ * Raises all marks, or throws the first refusal. The caller must then end the transaction, in which other marks may
+ * have been raised. A transaction `isFresh` if the guard has begun it, and no other statement can have run in it.
+ */
+export function* raiseAll(dialect: Dialect, { table, issuer, marks }: Marks, isFresh = false): Steps<void> {
   const foreign = issuer && marks.find((mark) => mark.issuer !== issuer);
   if (foreign) throw new ForeignTokenError(foreign.issuer, issuer);
   const name = quoted(dialect, table);
-  // MySQL's snapshot begins with the first read. It must not be older than the wait for a later mark.
-  if (dialect === "mysql") for (const mark of marks) yield* explained(dialect, table, mark, lockInMysql(name, mark));
-  for (const mark of marks) {
-    const raise = dialect === "mysql" ? raiseInMysql : upsert;
-    if (!(yield* explained(dialect, table, mark, raise(name, mark)))) throw yield* refusal(dialect, name, mark);
+  const attempt = dialect !== "mysql" ? upsert : isFresh ? raiseFresh : raiseLocked;
+
+  // An admitted token is admitted again, so halving a refused batch finds its first refusal.
+  function* raise(batch: Mark[]): Steps<void> {
+    if (yield* explained(dialect, table, batch[0]!, attempt(name, batch))) return;
+    if (batch.length === 1) throw yield* refusal(dialect, name, batch[0]!);
+    const half = Math.floor(batch.length / 2);
+    yield* raise(batch.slice(0, half));
+    yield* raise(batch.slice(half));
   }
+
+  const batches = batchesOf(marks, BATCH_MAX[dialect]);
+  // MySQL's snapshot begins with the first read. It must not be older than the wait for a later mark.
+  if (attempt === raiseLocked)
+    for (const batch of batches) yield* explained(dialect, table, batch[0]!, lock(name, batch));
+  for (const batch of batches) yield* raise(batch);
 }
 
-/** Runs `steps`, and translates the database's errors. Returns false if a trigger has refused the token. */
+/** Splits sorted marks, and omits duplicates. A resource with another token or issuer begins a new batch. */
+function batchesOf(marks: Mark[], max: number): Mark[][] {
+  const batches: Mark[][] = [];
+  for (const [index, mark] of marks.entries()) {
+    const [batch, previous] = [batches.at(-1), marks[index - 1]];
+    const repeats = mark.resource === previous?.resource;
+    if (repeats && mark.token === previous.token && mark.issuer === previous.issuer) continue;
+    if (batch && batch.length < max && !repeats) batch.push(mark);
+    else batches.push([mark]);
+  }
+  return batches;
+}
+
+/** Runs `steps`, and translates the database's errors. Returns false if the marks were not raised. */
 function* explained<T>(dialect: Dialect, table: string, mark: Mark, steps: Steps<T>): Steps<T | false> {
   try {
     return yield* steps;
   } catch (cause) {
     if (isMissingTable(dialect, cause)) throw new MissingTableError(table, dialect, { cause });
     if (dialect === "mysql" && isOldSnapshot(cause)) throw new OldSnapshotError(mark.resource, { cause });
+    // A table without a primary key still takes single marks.
+    if (dialect === "mysql" && isMissingIndex(cause)) return false;
     // The triggers of the other databases only see admitted tokens.
     if (dialect === "sqlite" && isTriggerRefusal(cause)) return false;
     throw cause;
@@ -65,29 +97,20 @@ function* explained<T>(dialect: Dialect, table: string, mark: Mark, steps: Steps
 
 // Numbers travel as text in both directions, because drivers may round them.
 
-function* upsert(table: string, { resource, issuer, token }: Mark): Steps<boolean> {
-  const text = `INSERT INTO ${table} AS mark (resource, issuer, token) VALUES (?, ?, CAST(? AS BIGINT))
+/** Drivers differ in how they send arrays, so a batch travels as lines of text. Names have no control characters. */
+const ROWS_FROM_LINES = `SELECT resource, issuer, CAST(token AS BIGINT)
+    FROM unnest(string_to_array(?, chr(10)), string_to_array(?, chr(10)), string_to_array(?, chr(10)))
+    WITH ORDINALITY AS presented (resource, issuer, token, place) ORDER BY place`;
+
+/** Raises marks in PostgreSQL or SQLite, and returns whether all were admitted. */
+function* upsert(table: string, marks: Mark[]): Steps<boolean> {
+  const rows = marks.length === 1 ? "VALUES (?, ?, CAST(? AS BIGINT))" : ROWS_FROM_LINES;
+  const text = `INSERT INTO ${table} AS mark (resource, issuer, token) ${rows}
     ON CONFLICT (resource) DO UPDATE SET token = excluded.token
     WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token RETURNING 'raised' AS result`;
-  return firstValue(yield { text, values: [resource, issuer, String(token)], returns: "rows" }) === "raised";
-}
-
-/** Names are bound as bytes, so that the connection's character set does not change them. */
-function* lockInMysql(table: string, { resource, issuer }: Mark): Steps<void> {
-  const text = `INSERT INTO ${table} (resource, issuer, token, admissions) VALUES (?, ?, 0, 0)
-    ON DUPLICATE KEY UPDATE resource = resource`;
-  yield { text, values: [Buffer.from(resource), Buffer.from(issuer)], returns: "count" };
-}
-
-function* raiseInMysql(table: string, mark: Mark): Steps<boolean> {
-  const [resource, issuer, token] = [Buffer.from(mark.resource), Buffer.from(mark.issuer), String(mark.token)];
-  const read = `SELECT CAST(admissions AS CHAR) AS seen FROM ${table} WHERE resource = ?`;
-  const seen = firstValue(yield { text: read, values: [resource], returns: "rows" });
-  if (seen === undefined) return false;
-  // A matching row always changes, so it does not matter which of the two the driver counts.
-  const raise = `UPDATE ${table} SET token = CAST(? AS SIGNED), admissions = admissions + 1
-    WHERE resource = ? AND issuer = ? AND token <= CAST(? AS SIGNED) AND admissions = CAST(? AS SIGNED)`;
-  return Number(yield { text: raise, values: [token, resource, issuer, token, seen], returns: "count" }) === 1;
+  const values = (["resource", "issuer", "token"] as const).map((field) => marks.map((mark) => mark[field]).join("\n"));
+  const results = firstValues(yield { text, values, returns: "rows" });
+  return results.filter((result) => result === "raised").length === marks.length;
 }
 
 /** Reads the mark, and returns why it was not raised. */

@@ -12,6 +12,9 @@ export interface Statement {
   returns: "rows" | "count";
 }
 
+/** Yields statements, and takes their results. So synchronous and asynchronous drivers share it. */
+export type Steps<T> = Generator<Statement, T, unknown>;
+
 /** Returns a statement without parameters, whose result does not matter. */
 export function command(text: string): Statement {
   return { text, values: [], returns: "count" };
@@ -21,6 +24,17 @@ export function command(text: string): Statement {
 export function numbered(text: string): string {
   let count = 0;
   return text.replaceAll("?", () => `$${++count}`);
+}
+
+/** Returns the text with a `literal` for each parameter, for drivers that would prepare it in another round trip. */
+export function inlined({ text, values }: Statement, literal: (value: string | Buffer) => string): string {
+  let count = 0;
+  return text.replaceAll("?", () => literal(values[count++]!));
+}
+
+/** Returns the first column of each row. */
+export function firstValues(rows: unknown): string[] {
+  return Array.isArray(rows) ? rows.flatMap((row) => firstValue(row) ?? []) : [];
 }
 
 /** Returns the first column of the first row. Settings of a driver may rename it, nest it, or make rows arrays. */

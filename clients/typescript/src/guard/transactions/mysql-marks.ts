@@ -1,0 +1,79 @@
+// The statements that raise marks in MySQL and MariaDB. An INSERT locks exactly its rows, in their order. Names are
+// sent as bytes, which no character set of the connection changes, and numbers as text, which no driver rounds.
+
+import type { Mark } from "./arguments.js";
+import { isOverflow } from "./database-errors.js";
+import { firstValues, type Statement, type Steps } from "./statement.js";
+
+const ADMITS = "issuer = VALUES(issuer) AND token <= VALUES(token)";
+/**
+ * Fails the statement in every SQL mode. The row count cannot show a refusal: a trigger that sets a timestamp, or
+ * MariaDB's system versioning, makes a refused row count like a raised one.
+ */
+const OVERFLOW = "0 * (admissions + 9223372036854775807 + 1)";
+/** MariaDB turns a longer list of values into a join, which may scan the table. */
+const LIST_MAX = 999;
+
+/** Locks the rows, and creates those that are missing. */
+export function* lock(table: string, marks: Mark[]): Steps<void> {
+  const unraised = marks.map((mark) => ({ ...mark, token: 0n }));
+  yield upsert(table, unraised, "resource = resource");
+}
+
+/** Raises locked marks, and returns whether all were admitted. It also refuses a snapshot that is older than a mark. */
+export function* raiseLocked(table: string, marks: Mark[]): Steps<boolean> {
+  const admissions = yield* readAdmissions(table, marks);
+  if (admissions.length !== marks.length) return false;
+  const count = yield* raise(table, marks, `${ADMITS} AND admissions = VALUES(admissions)`, admissions);
+  return count >= 2 * marks.length;
+}
+
+/** Locks and raises marks at once. It cannot notice an old snapshot, so the transaction must not have one yet. */
+export function* raiseFresh(table: string, marks: Mark[]): Steps<boolean> {
+  let count = yield* raise(table, marks, ADMITS);
+  // A new row counts 1 instead of 2, and a required fence notes only an update.
+  if (count > 0 && count < 2 * marks.length) count = yield* raise(table, marks, ADMITS);
+  return count >= 2 * marks.length;
+}
+
+/** Returns how often each mark was admitted. It omits those that the transaction's snapshot lacks. */
+function* readAdmissions(table: string, marks: Mark[]): Steps<string[]> {
+  const values = marks.map(({ resource }) => Buffer.from(resource));
+  const lists = [];
+  for (let left = marks.length; left > 0; left -= LIST_MAX) {
+    lists.push(`resource IN (${Array(Math.min(left, LIST_MAX)).fill("?").join()})`);
+  }
+  // At SERIALIZABLE, a scan would lock all marks.
+  const source = marks.length > 1 ? `${table} FORCE INDEX (PRIMARY)` : table;
+  const text = `SELECT CONCAT(HEX(resource), ' ', admissions) AS seen FROM ${source} WHERE ${lists.join(" OR ")}`;
+  const rows = firstValues(yield { text, values, returns: "rows" });
+  const seen = new Map(rows.map((row) => row.split(" ") as [string, string]));
+  // In a column that ignores case, the row may have another spelling.
+  if (marks.length === 1) return [...seen.values()];
+  return values.flatMap((name) => seen.get(name.toString("hex").toUpperCase()) ?? []);
+}
+
+/** Returns the row count, or 0 if a row does not meet `condition`. */
+function* raise(table: string, marks: Mark[], condition: string, admissions?: string[]): Steps<number> {
+  const update = `token = IF(${condition}, VALUES(token), token),
+    admissions = admissions + IF(${condition}, 1, ${OVERFLOW})`;
+  try {
+    return Number(yield upsert(table, marks, update, admissions));
+  } catch (error) {
+    if (isOverflow(error)) return 0;
+    throw error;
+  }
+}
+
+function upsert(table: string, marks: Mark[], update: string, admissions: string[] = []): Statement {
+  const rows = marks.map(() => "(?, ?, CAST(? AS SIGNED), CAST(? AS SIGNED))");
+  const text = `INSERT INTO ${table} (resource, issuer, token, admissions) VALUES ${rows.join()}
+    ON DUPLICATE KEY UPDATE ${update}`;
+  const values = marks.flatMap(({ resource, issuer, token }, index) => [
+    Buffer.from(resource),
+    Buffer.from(issuer),
+    String(token),
+    admissions[index] ?? "0",
+  ]);
+  return { text, values, returns: "count" };
+}
