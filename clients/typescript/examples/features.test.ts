@@ -85,7 +85,7 @@ test("ticket", async () => {
   // In a worker:
   await client.resume(ticket, (lease) => assert.equal(lease.resource, "datasets/7"));
 
-  // A task queue may deliver the ticket twice.
+  // A task queue may deliver the ticket twice. The README shows how a job continues after this refusal.
   await assert.rejects(client.resume(ticket), { name: "TicketRefusedError", reason: "used" });
 });
 
@@ -122,6 +122,21 @@ test("maximum hold", async () => {
     await setTimeout(60_000, undefined, { signal: lease.signal }); // This step is stuck.
   });
   await assert.rejects(job, LeaseLostError);
+});
+
+test("reason of a loss", async () => {
+  const job = client.hold("reports", () => cluster.revoke("reports"));
+  await assert.rejects(job, { name: "LeaseLostError", reason: "revoked" });
+});
+
+test("time to stop", async () => {
+  await client.hold("newsletter", { ttlMs: 600_000 }, (lease) => {
+    const signal = client.runningOut(lease, 120_000); // Begin no step that cannot be fenced once this has aborted.
+    assert.ok(!signal.aborted);
+    client.moveAtMost(lease, 60_000); // An outage would also use up the time.
+    assert.ok(signal.aborted && client.remainingMs(lease) <= 60_000);
+    lease.check(); // The lock is still held.
+  });
 });
 
 test("timeout", async () => {

@@ -190,8 +190,8 @@ export class Client {
   }
 
   /**
-   * Returns the whole milliseconds until a lease counts as lost or reaches its maximum hold, and 0 after its end. A group
-   * gives its smallest. It reads the clock and makes no call. The cluster can still end the lease earlier.
+   * Returns the whole milliseconds until a lease counts as lost or reaches its maximum hold, and 0 after its end. A
+   * group gives its smallest. It reads the clock and makes no call. The cluster can still end the lease earlier.
    */
   remainingMs(lease: Lease | LeaseGroup): number {
     return methodOf(lease, REMAINING_MS)();

@@ -55,8 +55,6 @@ function validNotice(ms: unknown, { ttlMs, marginMs }: Grant): number {
   const maxMs = Math.floor((2 * ttlMs) / 3 - marginMs - renewalMs);
   if (typeof ms === "number" && ms >= 0 && ms <= maxMs) return Math.ceil(ms);
   const given = typeof ms === "number" ? ms : `of type ${typeof ms}`;
-  throw new InvalidArgumentError(
-    "noticeMs",
-    `must be a number from 0 to ${maxMs} ms with a TTL of ${ttlMs} ms, but is ${given}; a longer notice needs a longer TTL`,
-  );
+  const rule = `must be a number from 0 to ${maxMs} ms with a TTL of ${ttlMs} ms`;
+  throw new InvalidArgumentError("noticeMs", `${rule}, but is ${given}; a longer notice needs a longer TTL`);
 }

@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:net";
-import { after, before, test } from "node:test";
+import { after, before, test, type TestContext } from "node:test";
 
 import { Client } from "fencepost";
 import type { Dialect } from "fencepost/guard";
 
-import { BINARY, database, directory, examples, run } from "./support.js";
+import { ADD, BINARY, database, directory, examples, run } from "./support.js";
 
 let endpoints: string;
 let stopNode: () => Promise<unknown>;
@@ -98,21 +98,47 @@ test("the first example holds a lock", async () => {
   assert.match(await runModule("", examples("Hold a lock")[0]), /^held with token \d+$/m);
 });
 
-test("the job with a ticket keeps its lock through an error, completes, and refuses a duplicate", async () => {
+test("the example of a notice sends nothing after its time has run out", async () => {
+  const application = `const addresses = ["a", "b"];
+    const { hold } = client;
+    let held;
+    client.hold = (resource, work) => hold.call(client, resource, (lease) => work((held = lease)));
+    const sendMail = () => client.moveAtMost(held, 9000);`;
+  await assert.rejects(runModule("", CLIENT, application, examples("Stop in time")[0]), /less than 10000 ms/);
+});
+
+/** Runs `steps` after the request of the example has queued `job`. Its work fails while `failures` are left. */
+async function runJob(t: TestContext, failures: number, ...steps: string[]): Promise<number> {
+  const { url, knex, balance } = await database(t, "postgres");
+  await knex.raw("CREATE TABLE completed_jobs (id text PRIMARY KEY)");
   const application = `import assert from "node:assert/strict";
     const jobId = "job-1";
-    const job = { updateData: (data) => (job.data = data) };
-    const queue = { add: (name, data) => job.updateData(data) };
-    let runs = 0;
-    const importDataset = () => assert.ok(++runs > 1, "try again");`;
+    const job = { attemptsMade: 0, updateData: (data) => (job.data = data) };
+    const queue = { add: (name, data, opts) => Object.assign(job, { data, opts, id: opts.jobId }) };
+    let failures = ${failures};
+    const importDataset = (tx) => tx.query("${ADD}").then(() => assert.ok(failures-- <= 0, "try again"));`;
+  const isFree = `assert.equal((await client.inspect("datasets/7")).grant, undefined);`;
+  await runModule(url, CLIENT, PG, application, examples("Move a lock to another process")[0], ...steps, isFree);
+  return balance();
+}
+
+test("the job with a ticket keeps its lock through an error, and its duplicate changes nothing", async (t) => {
   const failure = `await assert.rejects(processJob(job), /try again/);`;
   const retry = `assert.equal(current, job.data.ticket);
     await processJob(job);
-    await assert.rejects(processJob({ data: { ticket } }), { reason: "used" });
-    console.log("runs:", runs, "grant:", (await client.inspect("datasets/7")).grant);`;
-  const [move] = examples("Move a lock to another process");
-  const [renew] = examples("Find and renew a job's lock");
-  assert.match(await runModule("", CLIENT, application, move, failure, renew, retry), /^runs: 2 grant: undefined$/m);
+    await processJob({ ...job, data: { ticket } });`;
+  assert.equal(await runJob(t, 1, failure, examples("Find and renew a job's lock")[0], retry), 1);
+});
+
+test("the job with a ticket completes after a worker has used the ticket and vanished", async (t) => {
+  const vanish = `await client.resume(ticket, (lease) => client.detach(lease, 1000));`;
+  assert.equal(await runJob(t, 0, vanish, "await processJob(job);"), 1);
+});
+
+test("the job with a ticket frees its lock when the last attempt has failed", async (t) => {
+  const attempts = `for (; job.attemptsMade < 5; job.attemptsMade++)
+    await assert.rejects(processJob(job), /try again/);`;
+  assert.equal(await runJob(t, 5, attempts), 0);
 });
 
 test("the cluster in memory becomes unavailable", async () => {
