@@ -77,7 +77,7 @@ func (m marks) raiseLocked(ctx context.Context, tx transaction, batch []Sequence
 	return cmp.Or(m.findRefusal(ctx, tx, batch), m.translate(failure))
 }
 
-// readAdmissions returns a count for each resource of the batch.
+// readAdmissions returns a count for each resource of the batch. Without a lock, it reads the snapshot.
 func (m marks) readAdmissions(ctx context.Context, tx transaction, batch []Sequencer, lock string) (map[string]int64, error) {
 	counts := map[string]int64{}
 	for _, s := range batch {
@@ -88,6 +88,7 @@ func (m marks) readAdmissions(ctx context.Context, tx transaction, batch []Seque
 		query += " FORCE INDEX (PRIMARY)" // At SERIALIZABLE, a scan would lock other marks.
 	}
 	resources := join(batch, ", ", func(s Sequencer) string { return fmt.Sprintf("X'%x'", s.Resource) })
+	// Only database/sql connects to MySQL.
 	rows, err := tx.(sqlTransaction).tx.QueryContext(ctx, query+" WHERE resource IN ("+resources+")"+lock)
 	if err != nil {
 		return nil, err
