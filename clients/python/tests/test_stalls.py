@@ -15,7 +15,7 @@ from fencepost import Client, Lease, LeaseLostError, _clock, _connection, _fork,
 from fencepost._stall_renewer import StallRenewer
 from fencepost._stalls import Stalls
 
-# The default TTL beside calls of 4 s, on a quarter of the scale. The TTL has room for one more call,
+# The default TTL beside calls of 4 s, on a quarter of the scale. It has room for one more call,
 # because a busy machine shares the GIL less fairly. `usleep` keeps the GIL without using CPU time.
 BUSY_JOB = """
 import ctypes, sys
