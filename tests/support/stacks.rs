@@ -148,7 +148,7 @@ impl Application {
 
     /// Sends a command, without waiting for its [`response`](Self::response).
     pub fn send(&mut self, command: &str) {
-        self.dialogue.push(format!("> {command}"));
+        self.dialogue.push(format!("> {command:.400}"));
         let input = self.process.child.stdin.as_mut().unwrap();
         input.write_all(format!("{command}\n").as_bytes()).unwrap();
     }

@@ -1,6 +1,6 @@
 //! The database of one test, as the test observes it and writes to it.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use fencepost::{
     guard::{Rules, Verdict},
@@ -13,13 +13,14 @@ use fencepost_guards::{
 use fencepost_testing::{
     binary::fencepost,
     databases::{self, Mariadb},
+    proxy::Proxy,
     running::PATIENCE,
     scratch,
     stacks::SCHEMA,
     waiting::{TIMEOUT, eventually},
 };
 use sqlx::{
-    AssertSqlSafe, Executor as _, MySqlPool, PgPool, SqlitePool,
+    AssertSqlSafe, Executor as _, MySqlPool, PgPool, Row as _, SqlitePool,
     sqlite::{SqliteConnectOptions, SqliteJournalMode},
 };
 use tempfile::TempDir;
@@ -90,6 +91,18 @@ impl Database {
         };
         database.execute(SCHEMA).await;
         database
+    }
+
+    /// Starts a proxy in front of the server, and returns it with the URL that leads through it.
+    pub(super) fn proxy(&self) -> Option<(Proxy, String)> {
+        let (_, rest) = self
+            .url
+            .split_once('@')
+            .filter(|_| self.dialect != Dialect::Sqlite)?;
+        let (server, _) = rest.split_once('/').unwrap();
+        let proxy = Proxy::start(server);
+        let url = self.url.replace(server, &proxy.address().to_string());
+        Some((proxy, url))
     }
 
     /// Creates the table of marks as users do.
@@ -169,6 +182,68 @@ impl Database {
             guard.mark(&mut connection, &fence.resource).await.unwrap()
         });
         mark.map(|mark| mark.token.as_i64())
+    }
+
+    /// The committed issuer and token of all resources.
+    pub(super) async fn marks(&self) -> BTreeMap<String, (String, i64)> {
+        let sql = AssertSqlSafe(format!("SELECT resource, issuer, token FROM {TABLE}"));
+        with_pool!(self, pool => {
+            let rows = pool.fetch_all(sql).await.unwrap().into_iter();
+            // MySQL's binary names are not of a text type.
+            rows.map(|row| (row.get_unchecked(0), (row.get_unchecked(1), row.get(2)))).collect()
+        })
+    }
+
+    /// Adds 1 to the balance as the clients up to 0.1.7 do, which lock one mark after the other. `pause` runs when
+    /// that many marks are locked. The group must be sorted, and its names must need no escaping.
+    pub(super) async fn add_one_as_released(
+        &self,
+        group: &[Sequencer],
+        locked: usize,
+        pause: impl Future<Output = ()>,
+    ) {
+        let statements = |Sequencer {
+                              issuer,
+                              resource,
+                              token,
+                          }: &Sequencer| match self.dialect {
+            Dialect::Postgres => (
+                format!(
+                    "INSERT INTO {TABLE} AS mark VALUES ('{resource}', '{issuer}', {token}) \
+                     ON CONFLICT (resource) DO UPDATE SET token = excluded.token \
+                     WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token"
+                ),
+                None,
+            ),
+            _ => (
+                format!(
+                    "INSERT INTO {TABLE} VALUES ('{resource}', '{issuer}', 0, 0) \
+                     ON DUPLICATE KEY UPDATE resource = resource"
+                ),
+                Some(format!(
+                    "SELECT admissions INTO @seen FROM {TABLE} WHERE resource = '{resource}'; \
+                     UPDATE {TABLE} SET token = {token}, admissions = admissions + 1 WHERE resource = '{resource}' \
+                     AND issuer = '{issuer}' AND token <= {token} AND admissions = @seen"
+                )),
+            ),
+        };
+        let (locks, raises): (Vec<_>, Vec<_>) = group.iter().map(statements).unzip();
+        let write = "UPDATE accounts SET balance = balance + 1".to_owned();
+        let rest = locks[locked..]
+            .iter()
+            .chain(raises.iter().flatten())
+            .chain([&write]);
+        with_pool!(self, pool => {
+            let mut transaction = pool.begin().await.unwrap();
+            for sql in &locks[..locked] {
+                transaction.execute(AssertSqlSafe(&**sql)).await.expect(sql);
+            }
+            pause.await;
+            for sql in rest {
+                transaction.execute(AssertSqlSafe(&**sql)).await.expect(sql);
+            }
+            transaction.commit().await.unwrap();
+        });
     }
 
     /// Runs a fenced transaction in Rust, which reads the balance, and writes what `change` returns for it. Returns the

@@ -16,17 +16,23 @@ use super::{
 
 /// How the transaction is fenced.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Form {
+pub(super) enum Form {
     Block,
     JoinedBlock,
     OnlyTheMark,
 }
 
+impl Form {
+    /// JDBC's block refuses to join the application's transaction.
+    pub(super) fn exists_in(self, stack: Stack) -> bool {
+        self != Self::JoinedBlock || stack.name != Stack::JDBC.name
+    }
+}
+
 /// This takes no time, so it tries all cases.
 pub(super) async fn by_an_operator(app: &mut Application, database: &Database, stack: Stack) {
     for form in [Form::Block, Form::JoinedBlock, Form::OnlyTheMark] {
-        // JDBC's block refuses to join the application's transaction.
-        if form == Form::JoinedBlock && stack.name == Stack::JDBC.name {
+        if !form.exists_in(stack) {
             continue;
         }
         for late_writes in [0, 3] {

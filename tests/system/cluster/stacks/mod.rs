@@ -8,8 +8,10 @@ mod blocks;
 mod contention;
 mod database;
 mod ended;
+mod groups;
 mod pauses;
 mod refusals;
+mod round_trips;
 mod scenario;
 
 use fencepost_testing::stacks::Stack;
@@ -42,14 +44,15 @@ macro_rules! scenarios {
     };
 }
 
+// The stacks of a language share their SQL, so the ordinary run tries that for MySQL with one of each.
 scenarios! {
-    sql = SQL: postgres [mariadb sqlite],
+    sql = SQL: postgres mariadb [sqlite],
     pgx = PGX: postgres [],
     gorm = GORM: postgres [mariadb sqlite],
-    jdbc = JDBC: postgres [mariadb sqlite],
+    jdbc = JDBC: postgres mariadb [sqlite],
     jpa = JPA: postgres [mariadb sqlite],
     spring = SPRING: postgres [mariadb sqlite],
-    django = DJANGO: postgres sqlite [mariadb],
+    django = DJANGO: postgres mariadb sqlite [],
     sqlalchemy_session = SQLALCHEMY_SESSION: postgres [mariadb sqlite],
     sqlalchemy_core = SQLALCHEMY_CORE: postgres [mariadb sqlite],
     sqlalchemy_async_session = SQLALCHEMY_ASYNC_SESSION: postgres [mariadb sqlite],
@@ -58,7 +61,7 @@ scenarios! {
     asyncpg = ASYNCPG: postgres [],
     prisma = PRISMA: postgres [mariadb sqlite],
     drizzle = DRIZZLE: postgres [mariadb sqlite],
-    knex = KNEX: postgres [mariadb sqlite],
+    knex = KNEX: postgres mariadb [sqlite],
     pg = PG: postgres [],
     mysql2 = MYSQL2: [mariadb],
 }

@@ -8,14 +8,16 @@ use fencepost_testing::stacks::{Application, Stack, with_fences};
 
 use crate::languages::reserve_core;
 
-use super::{blocks, contention, database::Database, ended, pauses, refusals};
+use super::{blocks, contention, database::Database, ended, groups, pauses, refusals, round_trips};
 
 pub(super) async fn run(stack: Stack, database: Database) {
     let _core = reserve_core().await;
     let database = &database;
+    let proxied = database.proxy();
+    let second_url = proxied.as_ref().map_or(&database.url, |(_, url)| url);
     let (mut first, second) = tokio::join!(
         Application::start(stack, &database.url),
-        Application::start(stack, &database.url)
+        Application::start(stack, second_url)
     );
     let app = &mut first;
     refusals::missing_table(app, database).await;
@@ -33,19 +35,28 @@ pub(super) async fn run(stack: Stack, database: Database) {
     pauses::inside_the_block(app, database).await;
     pauses::behind_another_holder(app, database).await;
     pauses::behind_the_holder_of_a_second_mark(app, database).await;
+    groups::new_and_old(app, database).await;
+    groups::refused(app, database, "refused").await;
+    groups::duplicates(app, database).await;
+    groups::thousand_locks(app, database).await;
     let mut both = [first, second];
     contention::run(&mut both, database).await;
-    let [app, _] = &mut both;
+    let [app, behind_proxy] = &mut both;
     database.add_triggers().await;
     refusals::late_holder(app, database, "late with triggers").await;
     refusals::issuers(app, database, "foreign with triggers").await;
-    // SQLite has one lock for all marks, and no server that ends a transaction.
-    if database.dialect != Dialect::Sqlite {
+    groups::refused(app, database, "refused with triggers").await;
+    // SQLite has one lock for all marks, and no server.
+    if let Some((proxy, _)) = &proxied {
         pauses::order_of_marks(app, database).await;
+        groups::beside_a_released_client(app, database).await;
+        groups::old_snapshot(app, database).await;
         ended::by_an_operator(app, database, stack).await;
+        round_trips::count(behind_proxy, proxy, database, stack).await;
     }
     if matches!(database.dialect, Dialect::Postgres | Dialect::MySql) {
         database.require_fence().await;
+        groups::with_a_required_fence(app, database).await;
         refusals::without_the_right_fence(app, database).await;
     }
 }
