@@ -4,8 +4,7 @@
 //!     cargo bench --bench guards                     # all of them, about five minutes
 //!     cargo bench --bench guards -- postgres memory  # some of them
 //!     cargo bench --bench guards -- stacks           # ORMs of other languages, only on request
-//!     cargo bench --bench guards -- required         # required fences, only on request
-//!     cargo bench --bench guards -- idle             # the idle timeout, only on request
+//!     cargo bench --bench guards -- required         # groups, required fences and the idle timeout, only on request
 //!
 //! `postgres`, `mariadb` and `redis` fail if their server is not installed.
 //!
@@ -23,7 +22,6 @@
 
 mod file;
 mod http;
-mod idle;
 mod mariadb;
 mod memory;
 mod object;
@@ -69,7 +67,7 @@ fn main() {
         .filter(|argument| argument != "--bench")
         .collect();
     let names = MEASUREMENTS.map(|(name, _)| name);
-    let names = [&names[..], &["stacks", "required", "idle"]].concat();
+    let names = [&names[..], &["stacks", "required"]].concat();
     let unknown = selected.iter().find(|name| !names.contains(&name.as_str()));
     assert!(
         unknown.is_none(),
@@ -93,9 +91,6 @@ fn main() {
     }
     if selected.iter().any(|selected| selected == "required") {
         runtime.block_on(required::measure());
-    }
-    if selected.iter().any(|selected| selected == "idle") {
-        runtime.block_on(idle::measure());
     }
 }
 

@@ -1,7 +1,10 @@
 //! Transactions of several sizes in PostgreSQL or MySQL: plain, fenced, and with a required fence.
+//! In PostgreSQL, the last two also run with the idle timeout.
+
+use std::time::Duration;
 
 use fencepost_guards::{
-    enforcement::{Dialect, RequiredFenceScript},
+    enforcement::{Dialect, IdleTimeoutScript, RequiredFenceScript},
     sql::GuardTable,
 };
 use fencepost_testing::databases::{Durability, Mariadb, Postgres};
@@ -21,6 +24,15 @@ const SIZES: [(&str, u64, u64); 5] = [
     ("1,000 marks and rows", 1000, 1000),
 ];
 
+/// The name of a variant, and whether it is fenced, has a required fence, and has the idle timeout.
+const VARIANTS: [(&str, bool, bool, bool); 5] = [
+    ("plain", false, false, false),
+    ("fenced", true, false, false),
+    ("fenced, idle timeout", true, false, true),
+    ("required", true, true, false),
+    ("required, idle timeout", true, true, true),
+];
+
 /// Generates a measurement, because sqlx's statements are specific to one database.
 macro_rules! measurement {
     ($name:ident, $server:ty, $database:ty, $dialect:expr) => {
@@ -34,13 +46,14 @@ macro_rules! measurement {
                 for &(name, marks, rows) in sizes {
                     let mut variants = Vec::new();
                     // Each has its own database, because the requirement also adds triggers to the marks.
-                    for (variant, raised_marks, is_required) in [
-                        ("plain", 0, false),
-                        ("fenced", marks, false),
-                        ("required", marks, true),
-                    ] {
+                    for (variant, is_fenced, is_required, is_limited) in VARIANTS {
+                        // MySQL's timeout is a setting, and needs no trigger.
+                        if is_limited && $dialect != Dialect::Postgres {
+                            continue;
+                        }
+                        let raised_marks = if is_fenced { marks } else { 0 };
                         let url = server.fresh("required").await;
-                        let schema = schema($dialect, marks, rows, is_required);
+                        let schema = schema($dialect, marks, rows, is_required, is_limited);
                         let writer = writer(&url, schema, raised_marks, rows).await;
                         variants.push(Variant::new(variant, 0, vec![writer]));
                     }
@@ -58,9 +71,16 @@ macro_rules! measurement {
                 let sequencers: Vec<_> = (0..marks).map(sequencer).collect();
                 Box::new(async move |_| {
                     let mut transaction = connection.begin().await.unwrap();
-                    for sequencer in &sequencers {
-                        let verdict = guard.fenced(&mut transaction, sequencer).await;
-                        verdict.unwrap().into_result().unwrap();
+                    match &sequencers[..] {
+                        [] => {}
+                        [sequencer] => {
+                            let verdict = guard.fenced(&mut transaction, sequencer).await;
+                            verdict.unwrap().into_result().unwrap();
+                        }
+                        group => {
+                            let fenced = guard.fenced_all(transaction, group).await;
+                            transaction = fenced.unwrap().unwrap();
+                        }
                     }
                     let update = sqlx::query("UPDATE entries SET amount = amount + 1");
                     let done = update.execute(&mut *transaction).await.unwrap();
@@ -82,7 +102,7 @@ pub(crate) async fn measure() {
     }
 }
 
-fn schema(dialect: Dialect, marks: u64, rows: u64, is_required: bool) -> String {
+fn schema(dialect: Dialect, marks: u64, rows: u64, is_required: bool, is_limited: bool) -> String {
     // With room in each page, the table does not grow.
     let options = match dialect {
         Dialect::Postgres => "WITH (fillfactor = 40)",
@@ -99,6 +119,10 @@ fn schema(dialect: Dialect, marks: u64, rows: u64, is_required: bool) -> String 
     if is_required {
         let plan = RequiredFenceScript::new(dialect, "marks", "entries", "accounts/{account}");
         schema += &Mariadb::without_delimiters(&plan.unwrap().apply());
+    }
+    if is_limited {
+        let script = IdleTimeoutScript::new(dialect, "marks", Duration::from_secs(30));
+        schema += &script.unwrap().apply();
     }
     schema
 }
