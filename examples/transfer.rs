@@ -5,7 +5,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use fencepost::{Client, HeldLocks, Options};
+use fencepost::{Client, HeldLock, HeldLocks, Options};
 use fencepost_guards::{Rules, sql::GuardTable};
 use sqlx::{Connection as _, Sqlite, SqliteConnection};
 
@@ -37,14 +37,8 @@ async fn transfer(held: &HeldLocks) -> Result<(), Box<dyn Error>> {
     let rules = Rules::issued_by("dev".parse()?);
     let marks = GuardTable::<Sqlite>::create(&mut database, "fencing_marks", rules).await?;
 
-    let mut transaction = database.begin().await?;
-    for lock in held.locks() {
-        let verdict = marks.fenced(&mut transaction, lock.sequencer()).await?;
-        if let Err(refusal) = verdict.into_result() {
-            transaction.rollback().await?;
-            return Err(refusal.into());
-        }
-    }
+    let tokens = held.locks().iter().map(HeldLock::sequencer);
+    let mut transaction = marks.fenced_all(database.begin().await?, tokens).await??;
     let writes = "UPDATE accounts SET balance = balance - 10 WHERE id = 7;
                   UPDATE accounts SET balance = balance + 10 WHERE id = 3;";
     sqlx::raw_sql(writes).execute(&mut *transaction).await?;
