@@ -12,7 +12,15 @@ import pytest
 from conftest import Clock
 from fake_cluster import PATIENCE, FakeCluster, eventually, hang
 
-from fencepost import Client, InvalidArgumentError, Lease, LeaseGroup, LeaseLostError, _renewer
+from fencepost import (
+    Client,
+    InvalidArgumentError,
+    Lease,
+    LeaseGroup,
+    LeaseLostError,
+    _lease,
+    _renewer,
+)
 from fencepost.testing import MemoryCluster
 
 
@@ -135,6 +143,18 @@ def test_blocked_callback_delays_no_renewal(
         clock.advance(4)
         cluster.await_calls("Renew")
     proceed.set()
+
+
+def test_notice_survives_a_memory_error(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail_once() -> None:
+        monkeypatch.setattr(_lease, "require_real_threads", lambda: None)
+        raise MemoryError
+
+    monkeypatch.setattr(_lease, "require_real_threads", fail_once)
+    with client.hold("r") as lease:
+        notices = notices_of(lease, 10)
+        lease.move_at_most(5)
+        assert notices.get(timeout=PATIENCE) == pytest.approx(5)
 
 
 def test_async_block_gets_the_notice_in_its_loop(client: Client, clock: Clock) -> None:

@@ -1,12 +1,12 @@
 """Tells a holder that its time is running out, before its lease is lost."""
 
-from _thread import allocate_lock
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from . import _validate
 from ._errors import InvalidArgumentError
 from ._limits import Duration
+from ._promise import Promise
 
 # The margin of the deadline, and the first attempt of a renewal.
 _RENEWAL_SECONDS = 1.1
@@ -29,8 +29,8 @@ class Notice:
     ) -> None:
         self.seconds = _parse(notice, min(grant.ttl for grant in grants))
         self._grants = grants
-        self._notify = notify
-        self._first = allocate_lock()
+        self._given: Promise[None] = Promise()
+        self._given.listen(notify)
 
     def start(self) -> None:
         for grant in self._grants:
@@ -42,8 +42,8 @@ class Notice:
 
     def give(self, grant: _Grant) -> None:
         self.cancel()
-        if not grant.is_ended_by_holder() and self._first.acquire(blocking=False):
-            self._notify()
+        if not grant.is_ended_by_holder():
+            self._given.set(None)
 
     def cancel(self) -> None:
         for grant in self._grants:
