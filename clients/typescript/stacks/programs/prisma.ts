@@ -39,4 +39,13 @@ export function prismaStack(url?: string, useTextProtocol = false): Stack<Prisma
   };
 }
 
-if (require.main === module) void interpret(prismaStack());
+/** The manual asks for the text protocol with MySQL, but not with MariaDB. */
+async function needsTextProtocol(): Promise<boolean> {
+  if (locate().dialect !== "mysql") return false;
+  const prisma = prismaClient();
+  const [{ version }] = await prisma.$queryRaw<{ version: string }[]>`SELECT VERSION() AS version`;
+  await prisma.$disconnect();
+  return !version.includes("MariaDB");
+}
+
+if (require.main === module) void needsTextProtocol().then((needs) => interpret(prismaStack(undefined, needs)));

@@ -22,6 +22,8 @@ import { pgStack } from "../programs/pg.js";
 import { prismaClient, prismaStack } from "../programs/prisma.js";
 import { database, fence, stale, until, type Database } from "./support.js";
 
+/** Otherwise the pool of Prisma's driver opens, checks and resets connections at any time. */
+const QUIET_POOL = "?connectionLimit=1&noControlAfterUse=true&minDelayValidation=600000";
 const nothing = async () => {};
 const oldSnapshot = (resource: string) => ({ name: "OldSnapshotError", resource, isTemporary: true });
 const group = (token: bigint, size: number, prefix = "r") =>
@@ -56,7 +58,7 @@ async function marksOf({ knex }: Database): Promise<Record<string, number>> {
 
 const stacks: [string, Dialect[], (url: string) => Stack<unknown>][] = [
   ["Prisma", ["postgres", "mysql"], prismaStack],
-  ["Prisma with useTextProtocol", ["mysql"], (url) => prismaStack(url, true)],
+  ["Prisma with useTextProtocol", ["mysql"], (url) => prismaStack(url + QUIET_POOL, true)],
   ["Knex", ["postgres", "mysql"], knexStack],
   ["Drizzle", ["postgres", "mysql"], drizzleStack],
   ["Postgres.js", ["postgres"], (url) => drizzleStack(url, "postgres.js")],

@@ -102,7 +102,7 @@ test("the example of a notice sends nothing after its time has run out", async (
   const application = `const addresses = ["a", "b"];
     const { hold } = client;
     let held;
-    client.hold = (resource, work) => hold.call(client, resource, (lease) => work((held = lease)));
+    client.hold = (resource, work) => hold.call(client, resource, {}, (lease) => work((held = lease)));
     const sendMail = () => client.moveAtMost(held, 9000);`;
   await assert.rejects(runModule("", CLIENT, application, examples("Stop in time")[0]), /less than 10000 ms/);
 });
