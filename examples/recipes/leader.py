@@ -142,7 +142,7 @@ class Leadership:
 
 
 def _is_not_renewed(error: Exception) -> bool:
-    return isinstance(error, fencepost.LeaseLostError) and error.reason == "not_renewed"
+    return isinstance(error, fencepost.LeaseLostError) and error.cause == "not_renewed"
 
 
 def count(url: str, issuer: str, leadership: Leadership) -> None:

@@ -72,7 +72,7 @@ class Candidate:
         """Returns the reason of the loss that has stopped the first run."""
         wait_until(lambda: self.causes, "the stop of the work")
         assert isinstance(self.causes[0], fencepost.LeaseLostError)
-        return self.causes[0].reason
+        return self.causes[0].cause
 
     def lose_lease(self) -> None:
         self.cluster.set_available(False)

@@ -220,7 +220,7 @@ class Driver:
             if op in ("detach", "move_at_most"):
                 fail("error", error, kind="lost")
             else:
-                emit("released", id=id, lost=True, reason=error.reason)
+                emit("released", id=id, lost=True, reason=error.cause)
         except fencepost.InvalidArgumentError as error:
             fail("error", error, kind="invalid", field=error.field)
         except fencepost.ClientClosedError as error:
@@ -277,7 +277,7 @@ class Driver:
 
     def _watch(self, id, lease):
         self.blocks[id].leases.append(lease)
-        lease.on_lost(lambda loss: emit("lost", id=id, reason=loss.reason, message=str(loss)))
+        lease.on_lost(lambda loss: emit("lost", id=id, reason=loss.cause, message=str(loss)))
 
     async def hold_many(self, id, prefix, count, ttl_ms):
         holds = [self.client.hold(f"{prefix}{n}", ttl=ttl_ms / 1000) for n in range(count)]

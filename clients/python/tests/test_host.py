@@ -176,7 +176,7 @@ def test_thread_that_cannot_continue_reports_its_leases(client, monkeypatch):
     losses = Queue()
     client.hold("r").__enter__().on_lost(losses.put)
     monkeypatch.setattr(_loop.Loop, "select", run_out_of_memory)
-    assert losses.get(timeout=PATIENCE).reason == "failed"
+    assert losses.get(timeout=PATIENCE).cause == "failed"
     with pytest.raises(CallFailedError, match="has failed"):
         client.inspect("r")
 
@@ -298,7 +298,7 @@ def test_silent_connection_is_replaced(cluster, monkeypatch):
         HoldCancelledError("cancelled"),
         InvalidArgumentError("ttl", "too short"),
         LeaseLostError("r", "it expired"),
-        LeaseLostError("r", "expired", "it expired"),
+        LeaseLostError("r", "it expired", cause="expired"),
         NotAcquiredError("r", None, message="r has no free slot"),
         RowNotFoundError("no row"),
         StaleTokenError(TOKEN, TOKEN + 2),

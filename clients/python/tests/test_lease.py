@@ -47,7 +47,7 @@ def test_suspend_is_noticed_while_a_renewal_hangs(cluster, client, clock):
     clock.advance(1000)
     cluster.await_calls("Renew")
     clock.advance(2000)
-    assert losses.get(timeout=PATIENCE).reason == "not_renewed"
+    assert losses.get(timeout=PATIENCE).cause == "not_renewed"
 
 
 def test_late_renewal_does_not_revive_a_lease(clock):
@@ -78,7 +78,7 @@ def test_loss_is_reported_and_the_lock_is_still_released(cluster, client, clock,
     clock.advance(10)
     loss = losses.get(timeout=PATIENCE)
     assert str(pickle.loads(pickle.dumps(loss))) == str(loss)
-    assert losses_of(lease).get(timeout=PATIENCE).reason == loss.reason
+    assert losses_of(lease).get(timeout=PATIENCE).cause == loss.cause
     with pytest.raises(LeaseLostError):
         hold.__exit__(None, None, None)
     assert cluster.calls["Release"]

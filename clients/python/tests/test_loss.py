@@ -38,21 +38,22 @@ def ended(how: str) -> dict[str, Any]:
     return {"ended": {"how": pb.EndedHow.Value(f"ENDED_HOW_{how.upper()}")}}
 
 
-def reason_of(function: Callable[[], object]) -> str:
+def cause_of(function: Callable[[], object]) -> str:
     with pytest.raises(LeaseLostError) as caught:
         function()
     loss = caught.value
-    # Celery makes an error again from its `args`.
-    for same in (pickle.loads(pickle.dumps(loss)), copy.copy(loss), LeaseLostError(*loss.args)):
+    for same in (pickle.loads(pickle.dumps(loss)), copy.copy(loss)):
         assert (str(same), vars(same)) == (str(loss), vars(loss))
-    assert loss.is_temporary == (loss.reason != "closed")
-    return loss.reason
+    # Celery makes an error again from its `args`, also in a process with an older version.
+    assert loss.args == (loss.resource, loss.reason)
+    assert str(loss).endswith(f" is lost: {loss.reason}")
+    assert LeaseLostError(*loss.args).is_temporary == loss.is_temporary
+    assert loss.is_temporary == (loss.cause != "closed")
+    return loss.cause
 
 
 @pytest.mark.parametrize("reason", ["expired", "revoked", "superseded", "released", "unknown"])
-def test_loss_has_the_reason_of_the_cluster(
-    cluster: FakeCluster, clock: Clock, reason: str
-) -> None:
+def test_loss_has_the_cause_of_the_cluster(cluster: FakeCluster, clock: Clock, reason: str) -> None:
     outcome = {"unknown": {}} if reason == "unknown" else ended(reason)
     cluster.script("Renew", {"outcomes": [outcome]})
     events: Queue[Event] = Queue()
@@ -63,27 +64,27 @@ def test_loss_has_the_reason_of_the_cluster(
         while (event := events.get(timeout=PATIENCE)).kind != "lost":
             pass
         assert isinstance(event.error, LeaseLostError)
-        assert event.error.reason == reason_of(lease.check) == reason_of(hold.release) == reason
+        assert event.error.cause == cause_of(lease.check) == cause_of(hold.release) == reason
 
 
-def test_loss_has_the_reason_of_the_client(client: Client, clock: Clock) -> None:
+def test_loss_has_the_cause_of_the_client(client: Client, clock: Clock) -> None:
     with client.hold("released") as released, client.hold("detached") as detached:
         detached.detach(keep=60)
-    assert reason_of(released.check) == reason_of(detached.check) == "released"
+    assert cause_of(released.check) == cause_of(detached.check) == "released"
 
     short, limited, kept = (client.hold(f"r{ttl}", ttl=ttl).acquire() for ttl in (1, 600, 900))
     limited.move_at_most(2)
     clock.advance(2)
-    assert reason_of(short.check) == "not_renewed"
-    assert reason_of(limited.check) == "maximum_hold"
-    assert reason_of(pickle.loads(pickle.dumps(kept)).check) == "failed"
+    assert cause_of(short.check) == "not_renewed"
+    assert cause_of(limited.check) == "maximum_hold"
+    assert cause_of(pickle.loads(pickle.dumps(kept)).check) == "failed"
     client.close()
-    assert reason_of(kept.check) == "closed"
+    assert cause_of(kept.check) == "closed"
 
 
-def test_error_that_is_made_from_a_text_has_an_unknown_reason() -> None:
+def test_error_that_is_made_from_a_text_has_an_unknown_cause() -> None:
     loss = LeaseLostError(resource="r", reason="it broke")
-    assert (loss.reason, loss.args) == ("unknown", ("r", "it broke"))
+    assert (loss.cause, loss.reason) == ("unknown", "it broke")
     assert str(loss) == "the lease of r is lost: it broke"
 
 
@@ -95,7 +96,7 @@ def test_release_reports_an_eviction(
     cluster.script("Release", ended(reason))
     hold = HOLDS[kind](client)
     hold.acquire()
-    assert reason_of(hold.release) == reason
+    assert cause_of(hold.release) == reason
 
 
 @pytest.mark.parametrize("how", ["expired", "unspecified"])
@@ -113,7 +114,7 @@ def test_last_renewal_of_a_minimum_hold_reports_an_eviction(
     cluster.script("Renew", {"outcomes": [ended("superseded")]})
     hold = client.hold("r", at_least=600)
     hold.acquire()
-    assert reason_of(hold.release) == "superseded"
+    assert cause_of(hold.release) == "superseded"
 
 
 @pytest.mark.parametrize("how", ["revoked", "superseded"])
@@ -135,7 +136,7 @@ def test_job_whose_ticket_was_resumed_ends_with_a_loss(
             await other.resume(await other.aticket_of("r", "job") or "").aacquire()
 
     with memory.client() as client:
-        assert reason_of(lambda: asyncio.run(job(client))) == "superseded"
+        assert cause_of(lambda: asyncio.run(job(client))) == "superseded"
 
 
 @pytest.mark.parametrize("reason", ["superseded", "released", "revoked"])
@@ -153,4 +154,4 @@ def test_renewal_in_memory_finds_the_reason(
         else:
             memory.revoke("r")
         clock.advance(200)
-        assert losses.get(timeout=PATIENCE).reason == reason
+        assert losses.get(timeout=PATIENCE).cause == reason

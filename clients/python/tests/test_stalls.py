@@ -54,7 +54,7 @@ def renewer(client: Client) -> Iterator[StallRenewer]:
 def message_of(lease: Lease) -> str:
     with pytest.raises(LeaseLostError) as caught:
         lease.check()
-    assert caught.value.reason == "not_renewed"
+    assert caught.value.cause == "not_renewed"
     return str(caught.value)
 
 

@@ -1,14 +1,14 @@
 """The errors of the client. Pickle and Celery make each one again from its `args`."""
 
 import copy
-from typing import Literal, get_args
+from typing import Literal
 
 CLOSED = "the client is closed"
 # CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, ABORTED, INTERNAL and UNAVAILABLE.
 # The guards use this module, and do not import gRPC.
 _TEMPORARY_CODES = (1, 2, 4, 8, 10, 13, 14)
 
-LossReason = Literal[
+LossCause = Literal[
     "not_renewed",
     "expired",
     "revoked",
@@ -88,7 +88,7 @@ class TicketRefusedError(FencepostError):
 class LeaseLostError(FencepostError):
     """The lease has ended, and another holder may have the resource.
 
-    `reason` is one of these values, to which later versions may add:
+    `reason` is a text. `cause` is one of these values, to which later versions may add:
 
     - "not_renewed": No renewal was acknowledged before the deadline.
     - "expired", "revoked", "superseded" or "unknown": The cluster has said so.
@@ -96,19 +96,18 @@ class LeaseLostError(FencepostError):
     - "maximum_hold": The hold has reached `at_most`.
     - "closed": The client was closed.
     - "failed": This process cannot renew the lease, for example because it is a forked child.
-
-    The constructor takes any other text as the message, with the reason "unknown".
     """
 
-    def __init__(self, resource: str, reason: str, message: str = "") -> None:
-        super().__init__(resource, reason, *filter(None, [message]))
+    def __init__(self, resource: str, reason: str, *, cause: LossCause = "unknown") -> None:
+        # Without `cause`, so that older versions can unpickle the error.
+        super().__init__(resource, reason)
         self.resource = resource
-        self.reason = reason if reason in get_args(LossReason) else "unknown"
-        self.is_temporary = reason not in ("closed", CLOSED)
-        self._message = message or reason
+        self.reason = reason
+        self.cause = cause
+        self.is_temporary = reason != CLOSED
 
     def __str__(self) -> str:
-        return f"the lease of {self.resource} is lost: {self._message}"
+        return f"the lease of {self.resource} is lost: {self.reason}"
 
 
 class CallFailedError(FencepostError):

@@ -268,7 +268,7 @@ def incomplete(name: str, loss: LeaseLostError) -> NotAcquiredError:
 
 def _reason(error: Exception) -> str:
     if isinstance(loss := error.__cause__, LeaseLostError):
-        return "unavailable" if loss.reason == "not_renewed" else "other"
+        return "unavailable" if loss.cause == "not_renewed" else "other"
     if isinstance(error, NotAcquiredError):
         return "busy"
     return "unavailable" if isinstance(error, CallFailedError) and error._is_outage else "other"

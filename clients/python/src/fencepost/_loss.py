@@ -2,15 +2,15 @@
 
 from typing import NamedTuple
 
-from ._errors import LeaseLostError, LossReason
+from ._errors import LeaseLostError, LossCause
 
 
 class Loss(NamedTuple):
-    reason: LossReason
+    cause: LossCause
     message: str
 
     def error(self, resource: str) -> LeaseLostError:
-        return LeaseLostError(resource, self.reason, self.message)
+        return LeaseLostError(resource, self.message, cause=self.cause)
 
 
 # The holder has ended the lease itself.
@@ -26,8 +26,8 @@ UNPICKLED = Loss("failed", "this is an unpickled copy, which is not renewed")
 
 def not_renewed(failure: str) -> Loss:
     """Returns the loss at the deadline. `failure` is that of the last attempt, or empty."""
-    cause = failure and f": {failure}"
-    return Loss("not_renewed", f"no renewal was acknowledged in time{cause}")
+    detail = failure and f": {failure}"
+    return Loss("not_renewed", f"no renewal was acknowledged in time{detail}")
 
 
 def stalled(seconds: float) -> Loss:
