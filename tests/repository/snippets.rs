@@ -4,7 +4,7 @@ use crate::tree::{Tree, assert_none, assert_one};
 
 /// The guides, the language of the code blocks, and the programs that the blocks are copied from. A block with a file name
 /// after the language is not a copy.
-const GUIDES: [(&str, &str, &[&str]); 2] = [
+const GUIDES: [(&str, &str, &[&str]); 3] = [
     (
         "src/client/README.md",
         "rust",
@@ -19,7 +19,15 @@ const GUIDES: [(&str, &str, &[&str]); 2] = [
     (
         "docs/guards/unfenced-calls.md",
         "python",
-        &["examples/recipes/payment.py"],
+        &[
+            "examples/recipes/payment.py",
+            "clients/python/examples/test_features.py",
+        ],
+    ),
+    (
+        "docs/guards/outages.md",
+        "python",
+        &["examples/recipes/leader.py"],
     ),
 ];
 

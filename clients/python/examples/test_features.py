@@ -6,8 +6,10 @@ They use a cluster in memory. A program gets its client from `fencepost.Client()
 import asyncio
 import queue
 import sqlite3
+import subprocess
+import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 
 import pytest
@@ -148,19 +150,40 @@ def test_maximum_hold(client: Client) -> None:
         job()
 
 
-def test_time_to_stop(client: Client) -> None:
-    with client.hold("mail", ttl=60, at_most=3600) as lease:
-        stop = threading.Event()
-        lease.running_out(20, stop.set)  # One step of the work takes up to 20 s.
-        lease.move_at_most(20.1)  # An outage would have the same effect.
-        assert stop.wait(60)  # Begin no further step.
-        assert 0 < lease.remaining() <= 20
+def send_reminders(client: Client, addresses: list[str], send: Callable[..., None]) -> None:
+    with client.hold("reminders", ttl=30) as lease:
+        for address in addresses:
+            if lease.remaining() < 10:
+                raise TimeoutError("too little of the lease is left for another e-mail")
+            send(address, timeout=8)
 
 
-def test_reason_of_a_loss(cluster: MemoryCluster, client: Client) -> None:
+def test_step_begins_only_with_enough_time(cluster: MemoryCluster, client: Client) -> None:
+    sent = []
+
+    def send(address: str, timeout: float) -> None:
+        sent.append(address)
+        if address == "b":
+            cluster.revoke("reminders")
+
+    with pytest.raises(TimeoutError):
+        send_reminders(client, ["a", "b", "c"], send)
+    assert sent == ["a", "b"]
+
+
+def test_long_call_is_stopped_in_time(client: Client) -> None:
+    with client.hold("upload", ttl=30, at_most=10.2) as lease:  # An outage has the same effect.
+        command = [sys.executable, "-c", "import time; time.sleep(60)"]
+        with subprocess.Popen(command) as upload:
+            lease.running_out(10, upload.terminate)
+        lease.check()
+    assert upload.returncode != 0
+
+
+def test_cause_of_a_loss(cluster: MemoryCluster, client: Client) -> None:
     with pytest.raises(fencepost.LeaseLostError) as loss, client.hold("reports"):
         cluster.revoke("reports")
-    assert loss.value.reason == "revoked"
+    assert loss.value.cause == "revoked"
 
 
 def test_timeout(cluster: MemoryCluster, client: Client) -> None:
