@@ -297,6 +297,8 @@ fn explain(error: &Error, next: &NextStep, answered: bool) -> Failure {
     let message = error.to_string();
     // The node's message may already contain this advice.
     let has_advice = message.contains("`fencepost cluster status`");
+    // Nodes give this lasting refusal the same reason as their temporary limits.
+    let is_register_full = message.contains("and never deletes one");
     let failure = Failure::new(exit_code(error), message);
     match error.kind() {
         _ if has_advice => failure,
@@ -311,6 +313,9 @@ fn explain(error: &Error, next: &NextStep, answered: bool) -> Failure {
         ErrorKind::Unavailable => failure
             .hint("It is safe to try again. Is the cluster running, and are these its nodes?")
             .hint("`fencepost dev` starts a local cluster; --endpoints selects another one."),
+        ErrorKind::Exhausted if is_register_full => failure.hint(
+            "Waiting does not help. In docs/repairing-a-cluster.md, see \"A full guard register\".",
+        ),
         ErrorKind::Exhausted => failure.hint("The request had no effect. Try again later."),
         ErrorKind::ClusterMismatch(mismatch) if mismatch.first_endpoint.is_none() => failure.hint(
             "Check --cluster-id or FENCEPOST_CLUSTER_ID, and that all endpoints belong to this cluster.",

@@ -123,6 +123,7 @@ async fn a_new_cluster_has_room_for_marks_and_refuses_all_old_tokens() {
     let token = cluster.wait_for_grant(NODE, "window").await;
     let refusal = admit(&cluster, "window", token).await;
     assert_refusal(&refusal, "the guard register has");
+    assert_refusal(&refusal, "Waiting does not help");
     assert_refusal(&admit(&cluster, "door", stale).await, STALE);
     let newest = cluster.wait_for_grant(NODE, "door").await;
     assert_success(&admit(&cluster, "door", newest).await);
