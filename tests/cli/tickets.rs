@@ -128,28 +128,60 @@ fn example(name: &str) -> String {
     rest.split_once("```").unwrap().0.to_owned()
 }
 
+/// Runs the manual's sender, and then the steps. `code` prints the exit code of a command. The work
+/// fails until the file `repaired` exists, and must then be done once.
 #[cfg(target_os = "linux")] // macOS has no `timeout`.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_worker_of_the_manual_keeps_its_lock_for_a_retry() {
-    let [sender, worker, renewal] = ["sender.sh", "worker.sh", "renew.sh"].map(example);
+async fn expect_from_worker(steps: &str, codes: &str) {
+    let [sender, worker] = ["sender.sh", "worker.sh"].map(example);
     let script = format!(
         r#"cat >worker.sh <<'END'
 {worker}END
-        printf '#!/bin/sh\ntest -e repaired\n' >rebuild; chmod +x rebuild
+        printf '#!/bin/sh\ngrep -qsx "$2" jobs && exit\ntest -e repaired && echo "$2" >>jobs\n' >rebuild
+        chmod +x rebuild
         code() {{ "$@" >&2 && printf '0 ' || printf '%s ' $?; }}
         {sender}
-        {{ {renewal} {renewal} }} >renewed
+        {steps}
+        test ! -e repaired || test "$(cat jobs)" = job-1"#
+    );
+    expect_with_ticket(&[(&script, 0, codes)]).await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_worker_of_the_manual_keeps_its_lock_for_a_retry() {
+    let steps = format!(
+        r#"{{ {renewal} {renewal} }} >renewed
         test $(grep -c 'now lasts 10m' renewed) = 2
-        code env FENCEPOST_ENDPOINTS={off} FENCEPOST_TIMEOUT=200ms sh worker.sh
-        code sh worker.sh
+        code env FENCEPOST_ENDPOINTS={off} FENCEPOST_TIMEOUT=200ms sh worker.sh job-1 2
+        code sh worker.sh job-1 1
         code fencepost hold datasets/7 -- true
         touch repaired
-        code sh worker.sh
-        code sh worker.sh
+        code sh worker.sh job-1 0
+        code sh worker.sh job-1 0
         code fencepost hold datasets/7 -- true"#,
+        renewal = example("renew.sh"),
         off = unused_address()
     );
-    expect_with_ticket(&[(&script, 0, "4 1 123 0 3 0 ")]).await;
+    expect_from_worker(&steps, "4 1 123 0 0 0 ").await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_worker_of_the_manual_releases_its_lock_after_the_last_attempt() {
+    let steps = "code sh worker.sh job-1 0
+        code fencepost hold datasets/7 -- true";
+    expect_from_worker(steps, "1 0 ").await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_worker_of_the_manual_completes_the_job_of_a_killed_one() {
+    let steps = r#"sed 's/--ttl 10m/--ttl 5s/; s/if timeout/kill -KILL $$; &/' worker.sh >killed.sh
+        code sh killed.sh job-1 1
+        touch repaired
+        code sh worker.sh job-1 0
+        code fencepost hold datasets/7 -- true"#;
+    expect_from_worker(steps, "137 0 0 ").await;
 }
 
 #[tokio::test]
