@@ -154,6 +154,7 @@ def send_reminders(client: Client, addresses: list[str], send: Callable[..., Non
     with client.hold("reminders", ttl=30) as lease:
         for address in addresses:
             if lease.remaining() < 10:
+                lease.check()  # After a loss, this names its cause.
                 raise TimeoutError("too little of the lease is left for another e-mail")
             send(address, timeout=8)
 
@@ -166,7 +167,7 @@ def test_step_begins_only_with_enough_time(cluster: MemoryCluster, client: Clien
         if address == "b":
             cluster.revoke("reminders")
 
-    with pytest.raises(TimeoutError):
+    with pytest.raises(fencepost.LeaseLostError):
         send_reminders(client, ["a", "b", "c"], send)
     assert sent == ["a", "b"]
 
