@@ -5,13 +5,15 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
+from queue import Queue
 from typing import Any
 
 import pytest
 from conftest import Clock
 from fake_cluster import PATIENCE, FakeCluster, eventually, fail, hang
 
-from fencepost import Client, Lease, LeaseLostError, _clock, _connection, _fork, _renewer
+from fencepost import Client, Lease, LeaseLostError, _clock, _connection, _fork, _renewer, _threads
+from fencepost._channel import open_channel
 from fencepost._stall_renewer import StallRenewer
 from fencepost._stalls import Stalls
 
@@ -212,3 +214,98 @@ def test_fork_cancels_a_renewal_after_a_stall(
     finally:
         _fork.gate.open()
     eventually(lambda: lease.remaining() == pytest.approx(29.9))
+
+
+def test_series_of_forks_does_not_starve_a_blocking_call(monkeypatch: pytest.MonkeyPatch) -> None:
+    gate, is_waiting, has_run = _fork.ForkGate(), threading.Event(), threading.Event()
+    monkeypatch.setattr(_fork, "_FINISH_SECONDS", PATIENCE)
+    monkeypatch.setattr(_fork, "_POLL_SECONDS", 0.2)
+    monkeypatch.setattr(_fork, "Signal", lambda: is_waiting.set() or _threads.Signal())
+
+    def call() -> None:
+        with gate.blocking_call(cancel=lambda: None):
+            has_run.set()
+
+    gate.close()
+    threading.Thread(target=call, daemon=True).start()
+    assert is_waiting.wait(PATIENCE)
+    gate.open()
+    gate.close()
+    try:
+        assert has_run.is_set()
+    finally:
+        gate.open()
+
+
+@pytest.mark.usefixtures("busy_loop")
+def test_no_channel_opens_during_a_fork(
+    client: Client, clock: Clock, renewer: StallRenewer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lease = client.hold("r").acquire()
+    opened_in_fork, is_waiting = [], threading.Event()
+
+    def open_and_record(*arguments: Any) -> Any:
+        opened_in_fork.append(bool(_fork.gate._forking_threads))
+        return open_channel(*arguments)
+
+    monkeypatch.setattr("fencepost._stall_renewer.open_channel", open_and_record)
+    monkeypatch.setattr(_fork, "Signal", lambda: is_waiting.set() or _threads.Signal())
+    _fork.gate.close()
+    try:
+        clock.advance(4)
+        assert is_waiting.wait(PATIENCE)
+        assert not opened_in_fork
+    finally:
+        _fork.gate.open()
+    eventually(lambda: lease.remaining() == pytest.approx(29.9))
+
+
+@pytest.mark.usefixtures("busy_loop")
+def test_conflict_of_clusters_stops_the_renewals_after_a_stall(
+    cluster: FakeCluster,
+    client: Client,
+    clock: Clock,
+    renewer: StallRenewer,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("fencepost._stall_renewer._THREADS", 1)
+    lease = client.hold("r").acquire()
+    clock.advance(4)
+    eventually(lambda: lease.remaining() == pytest.approx(29.9))
+    renewer._calls.cluster.verified = False
+    clock.advance(4)
+    eventually(lambda: not renewer._running or len(cluster.calls["Renew"]) > 1)
+    assert len(cluster.calls["Renew"]) == 1
+
+
+@pytest.mark.usefixtures("busy_loop", "renewer")
+def test_renewal_of_a_long_lease_leaves_a_frozen_node_in_time_for_a_short_one(
+    cluster: FakeCluster, client: Client, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("fencepost._stall_renewer._THREADS", 1)
+    timeouts: Queue[float] = Queue()
+    cluster.script("Renew", lambda context: timeouts.put(context.time_remaining()))
+    client.hold("long", ttl=3000).acquire()
+    monkeypatch.setattr("fencepost._stall_renewer._STALL_SHARE", 1)
+    clock.advance(400)
+    client.hold("short", ttl=400).acquire()
+    monkeypatch.setattr("fencepost._stall_renewer._STALL_SHARE", 0.1)
+    clock.advance(1)
+    assert timeouts.get(timeout=PATIENCE) < 200
+    assert [item.resource for item in cluster.calls["Renew"][0].request.items] == ["long"]
+
+
+@pytest.mark.usefixtures("busy_loop", "renewer")
+def test_callback_without_a_thread_delays_no_renewal_after_a_stall(
+    cluster: FakeCluster, client: Client, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse() -> None:
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr("fencepost._lease.require_real_threads", refuse)
+    monkeypatch.setattr("fencepost._stall_renewer._THREADS", 1)
+    cluster.script("Renew", {"outcomes": [{"unknown": {}}]})
+    threads: Queue[str] = Queue()
+    client.hold("r").acquire().on_lost(lambda _: threads.put(threading.current_thread().name))
+    clock.advance(4)
+    assert threads.get(timeout=PATIENCE) == "fencepost-log"

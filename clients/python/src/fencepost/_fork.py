@@ -10,8 +10,9 @@ import os
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 
 from . import _clock
 from ._threads import Signal, essential
@@ -29,7 +30,8 @@ never_finalized: set[object] = set()
 ctypes.pythonapi.Py_IncRef(ctypes.py_object(never_finalized))
 
 
-class _BlockingCall(NamedTuple):
+@dataclass(eq=False)
+class _BlockingCall:
     cancel: Callable[[], None]
 
 
@@ -64,24 +66,36 @@ class ForkGate:
                 await _clock.sleep(_POLL_SECONDS)
         finally:
             if is_delayed:
-                with self._changed:
-                    self._delayed -= 1
-                    self._changed.notify_all()
+                self._end_delay()
 
     @contextmanager
-    def blocking_call(self, cancel: Callable[[], None]) -> Iterator[None]:
-        """Surrounds a blocking call. It avoids the mutex, whose holder may wait for the GIL."""
+    def blocking_call(self, cancel: Callable[[], None] = lambda: None) -> Iterator[None]:
+        """Surrounds a call into gRPC. It avoids the mutex, whose holder may wait for the GIL."""
         call = _BlockingCall(cancel)
-        while True:
-            # A fork announces itself before it reads the calls, so one side sees the other.
-            self._calls[call] = False
+        if not self._try_to_add(call):
+            with self._changed:
+                self._delayed += 1
             try:
-                if not self._forking_threads:
-                    yield
-                    return
+                while not self._try_to_add(call):
+                    Signal().wait(_POLL_SECONDS)
             finally:
-                self._remove(lambda _: None, call)
-            Signal().wait(_POLL_SECONDS)
+                self._end_delay()
+        try:
+            yield
+        finally:
+            self._remove(lambda _: None, call)
+
+    def _try_to_add(self, call: _BlockingCall) -> bool:
+        # A fork announces itself before it reads the calls, so one side sees the other.
+        self._calls[call] = False
+        if self._forking_threads:
+            self._remove(lambda _: None, call)
+        return call in self._calls
+
+    def _end_delay(self) -> None:
+        with self._changed:
+            self._delayed -= 1
+            self._changed.notify_all()
 
     def _remove(self, on_end: Callable[[Any], None], call: Any) -> None:
         try:

@@ -75,12 +75,15 @@ class StallRenewer:
     def _renew_at(self, node: Node) -> bool:
         """Renews until the stalls or the leases have ended. Returns False to try another node."""
         tls = node.credentials.tls if node.credentials else None
-        never_finalized.add(channel := open_channel(node.address, node.endpoint, tls))
+        # A fork that has cancelled the call at the previous node is in progress just now.
+        with gate.blocking_call():
+            never_finalized.add(channel := open_channel(node.address, node.endpoint, tls))
         try:
             renew = IssuerStub(channel).Renew
             while (batch := self._next_batch()) and not node.closed:
                 # Older versions of gRPC read a response only once this thread has the GIL again.
-                timeout = min(grant.ttl for grant in batch) / 4
+                # The leases that are not due yet depend on this thread too.
+                timeout = min(grant.ttl for grant in [*batch, *self._grants()]) / 4
                 with gate.blocking_call(cancel=channel.close):
                     request, sent = renew_request(batch), _clock.now()
                     response = renew(request, timeout, node.metadata(), wait_for_ready=False)
@@ -90,13 +93,16 @@ class StallRenewer:
                 apply_outcomes(batch, response, sent)
             return not batch
         finally:
-            channel.close()
+            with gate.blocking_call():
+                channel.close()
             never_finalized.discard(channel)
 
     def _next_batch(self) -> list[Grant]:
         while not (due := self._due()) and self._await_stall():
             pass
-        return due[:BATCH_MAX]
+        # After a response of another cluster, only the ordinary renewals can tell what to do.
+        is_in_doubt = self._calls.cluster.needs_verification(is_new_work=False)
+        return [] if is_in_doubt else due[:BATCH_MAX]
 
     def _due(self) -> list[Grant]:
         """Returns the leases that need a renewal, the most urgent first."""

@@ -55,8 +55,17 @@ def spawn(name: str, function: Callable[[], None]) -> None:
 
 
 def spawn_without_waiting(function: Callable[[], None]) -> None:
-    """Like `spawn`, but keeps the GIL. `Thread.start` waits until the thread has begun."""
-    start_new_thread(Context().run, (essential()(function),))
+    """Like `spawn`, but keeps the GIL. `Thread.start` waits until the thread has begun.
+
+    The new thread leaves the application's code to the notifier of this one.
+    """
+    notifier = _current.notifier
+
+    def run() -> None:
+        _current.notifier = notifier
+        function()
+
+    start_new_thread(Context().run, (essential()(run),))
 
 
 def is_main_thread() -> bool:
