@@ -171,7 +171,7 @@ def test_async_block_gets_the_notice_in_its_loop(client: Client, clock: Clock) -
         asyncio.run(work())
 
 
-@pytest.mark.parametrize(("ttl", "most"), [(0.3, 0.15), (6, 3), (30, 18.9)])
+@pytest.mark.parametrize(("ttl", "most"), [(0.3, 0.16), (6, 3.4), (30, 18.9)])
 def test_notice_that_a_healthy_lease_would_give_is_refused(
     client: Client, ttl: float, most: float
 ) -> None:

@@ -51,7 +51,7 @@ export class Countdown {
 
 /** Refuses a notice that a healthy lease could reach. Returns whole milliseconds, rounded up. */
 function validNotice(ms: unknown, { ttlMs, marginMs }: Grant): number {
-  const renewalMs = Math.min(ttlMs / 10, 1000);
+  const renewalMs = Math.min(ttlMs / 12, 1000);
   const maxMs = Math.floor((2 * ttlMs) / 3 - marginMs - renewalMs);
   if (typeof ms === "number" && ms >= 0 && ms <= maxMs) return Math.ceil(ms);
   const given = typeof ms === "number" ? ms : `of type ${typeof ms}`;

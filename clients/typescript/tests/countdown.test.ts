@@ -91,6 +91,8 @@ test("a notice that a healthy lease could reach is refused, and half of the TTL 
     assert.throws(() => client.runningOut(lease, noticeMs as number), { ...invalid("noticeMs"), message });
   }
   for (const noticeMs of [0, 18_900]) assert.equal(client.runningOut(lease, noticeMs).aborted, false);
+  const short = await client.acquire("short", { ttlMs: 6000 });
+  assert.throws(() => client.runningOut(short, 3401), /from 0 to 3400 ms/);
   for (const ttlMs of [100, 101, 2000, 10_001, 86_400_000]) {
     await client.hold("b", { ttlMs }, (lease) => assert.equal(client.runningOut(lease, ttlMs / 2).aborted, false));
   }

@@ -54,8 +54,12 @@ class Grant:
         """Returns the seconds of this process's stalls since the last acknowledged request."""
         return self.stalls.since(self.sent, now) if self.stalls else 0
 
+    def margin(self) -> float:
+        """Returns how long before its expiry the lease counts as lost."""
+        return min(self.ttl / 20, 0.1)
+
     def _until_expiry(self, now: _clock.Instant) -> float:
-        return self.ttl - min(self.ttl / 20, 0.1) - now.since(self.sent)
+        return self.ttl - self.margin() - now.since(self.sent)
 
     def loss(self) -> LeaseLostError | None:
         """Reads the clock, and returns an error if the lease has ended."""
@@ -209,8 +213,8 @@ class Lease:
         This is no loss, and renewals continue. The callback runs where that of `on_lost` does.
 
         Args:
-            notice: The seconds that your work needs to stop: up to half the TTL, or up to two
-                thirds of it minus 1.1 s. A healthy lease would fall below a longer notice.
+            notice: The seconds that your work needs to stop: a little less than the two thirds of
+                the TTL that are left at each renewal, at most. Half of the TTL is always valid.
 
         Returns:
             A function that cancels the notice, unless it was given already. The end of the hold

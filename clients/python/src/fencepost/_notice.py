@@ -8,13 +8,12 @@ from ._errors import InvalidArgumentError
 from ._limits import Duration
 from ._promise import Promise
 
-# The margin of the deadline, and the first attempt of a renewal.
-_RENEWAL_SECONDS = 1.1
-
 
 class _Grant(Protocol):
     ttl: float
     notices: "dict[Notice, None]"
+
+    def margin(self) -> float: ...
 
     def time_left(self) -> float: ...
 
@@ -27,7 +26,7 @@ class Notice:
     def __init__(
         self, grants: Sequence[_Grant], notice: Duration, notify: Callable[[], None]
     ) -> None:
-        self.seconds = _parse(notice, min(grant.ttl for grant in grants))
+        self.seconds = _parse(notice, min(grants, key=lambda grant: grant.ttl))
         self._grants = grants
         self._given: Promise[None] = Promise()
         self._given.listen(notify)
@@ -50,9 +49,11 @@ class Notice:
             grant.notices.pop(self, None)
 
 
-def _parse(notice: Duration, ttl: float) -> float:
-    """Refuses a notice that a healthy lease would give, because it renews after a third."""
-    most = round(max(ttl / 2, ttl * 2 / 3 - _RENEWAL_SECONDS), 4)
+def _parse(notice: Duration, grant: _Grant) -> float:
+    """Refuses a notice that a healthy lease would reach while its renewal is on the way."""
+    ttl = grant.ttl
+    renewal = min(ttl / 12, 1)
+    most = round(ttl * 2 / 3 - grant.margin() - renewal, 3)
     try:
         return _validate.seconds("notice", notice, 0, most)
     except InvalidArgumentError as error:
