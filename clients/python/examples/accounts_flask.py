@@ -36,7 +36,8 @@ def report(result: str, environ: dict[str, Any], message: str) -> None:
 
 
 app = Flask(__name__)
-# Otherwise Flask answers a refusal with 500, before the middleware sees it.
+# Otherwise Flask answers a refusal with 500, before the middleware sees it. This applies to all
+# routes: their unhandled errors now reach the WSGI server, and skip your handler for 500.
 app.config["PROPAGATE_EXCEPTIONS"] = True
 app.wsgi_app = WSGIFencingMiddleware(
     app.wsgi_app,

@@ -14,6 +14,8 @@ const pool = new Pool({ connectionString: process.env.DATABASE_URL });
 pool.on("error", (error) => console.error(`lost an idle database connection: ${error.message}`));
 
 const app = Fastify({ logger: { level: "error", stream: process.stderr } });
+// This service stores any body as bytes. The guard does not need these two lines, which end the parsing of JSON for all
+// routes.
 app.removeAllContentTypeParsers();
 app.addContentTypeParser("*", { parseAs: "buffer" }, (_request, body, done) => done(null, body));
 

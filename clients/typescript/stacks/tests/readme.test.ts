@@ -113,7 +113,7 @@ async function runJob(t: TestContext, failures: number, ...steps: string[]): Pro
   await knex.raw("CREATE TABLE completed_jobs (id text PRIMARY KEY)");
   const application = `import assert from "node:assert/strict";
     const jobId = "job-1";
-    const job = { attemptsMade: 0, updateData: (data) => (job.data = data) };
+    const job = { attemptsMade: 0, updateData: async (data) => (job.data = data) };
     const queue = { add: (name, data, opts) => Object.assign(job, { data, opts, id: opts.jobId }) };
     let failures = ${failures};
     const importDataset = (tx) => tx.query("${ADD}").then(() => assert.ok(failures-- <= 0, "try again"));`;
@@ -139,6 +139,12 @@ test("the job with a ticket frees its lock when the last attempt has failed", as
   const attempts = `for (; job.attemptsMade < 5; job.attemptsMade++)
     await assert.rejects(processJob(job), /try again/);`;
   assert.equal(await runJob(t, 5, attempts), 0);
+});
+
+test("the job with a ticket frees its lock if it cannot store the new ticket", async (t) => {
+  const attempt = `job.updateData = () => Promise.reject(new Error("the queue is down"));
+    await assert.rejects(processJob(job), /try again/);`;
+  assert.equal(await runJob(t, 1, attempt), 0);
 });
 
 test("the cluster in memory becomes unavailable", async () => {
