@@ -7,15 +7,20 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import fencepost.guard.FencingTokens;
+import fencepost.guard.ForeignTokenException;
 import fencepost.guard.JdbcGuard;
 import fencepost.guard.JpaGuard;
 import fencepost.guard.OldSnapshotException;
 import fencepost.guard.Sequencer;
 import fencepost.guard.StaleTokenException;
 import java.sql.Connection;
+import java.sql.DriverManager;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.logging.LogManager;
 import java.util.stream.IntStream;
 import org.hibernate.Interceptor;
@@ -24,6 +29,7 @@ import org.hibernate.SessionFactory;
 import org.hibernate.Transaction;
 import org.hibernate.cfg.Configuration;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -186,9 +192,10 @@ class GroupsTest {
       Database.execute(connection, "SELECT * FROM accounts");
       database.deposit(token("b", 5));
       var group = FencingTokens.of(token("a", 5), token("b", 5), token("c", 5));
-      assertTrue(
-          assertThrows(OldSnapshotException.class, () -> guard.raiseMark(connection, group))
-              .isTemporary());
+      var old = assertThrows(OldSnapshotException.class, () -> guard.raiseMark(connection, group));
+      assertTrue(old.isTemporary());
+      assertEquals(Optional.of("b"), old.resource());
+      assertTrue(old.getMessage().endsWith(" (resource b)"), old::getMessage);
     }
   }
 
@@ -205,10 +212,92 @@ class GroupsTest {
               StaleTokenException.class,
               () -> fence(rest, token("c", 5), token("b", 5), token("a", 5)));
       assertEquals(8, stale.required());
+      assertEquals(Optional.of("c"), stale.resource());
+      assertTrue(stale.getMessage().endsWith("at least 8 (resource c)"), stale::getMessage);
     }
+    var alone = assertThrows(StaleTokenException.class, () -> fence(token("c", 5)));
+    assertEquals("stale fencing token: presented 5, required at least 8", alone.getMessage());
+    var other = new Sequencer(9, "c", Optional.of("test"));
+    var foreign = assertThrows(ForeignTokenException.class, () -> fence(token("b", 5), other));
+    assertEquals(Optional.of("c"), foreign.resource());
+    assertTrue(foreign.getMessage().endsWith(" (resource c)"), foreign::getMessage);
     assertEquals(0, marksAt(5));
     fence(odd);
     assertEquals(2, marksAt(1));
+  }
+
+  /** With the first two changes, a refused row counts as changed. */
+  @ParameterizedTest
+  @ValueSource(
+      strings = {
+        "ALTER TABLE fencing_marks /*M! ADD SYSTEM VERSIONING */",
+        "ALTER TABLE fencing_marks ADD n INT NOT NULL DEFAULT 0;"
+            + " CREATE TRIGGER t BEFORE UPDATE ON fencing_marks FOR EACH ROW SET NEW.n = OLD.n + 1",
+        "ALTER TABLE fencing_marks DROP PRIMARY KEY, ADD UNIQUE (resource)",
+        "ALTER TABLE fencing_marks MODIFY resource VARCHAR(160) COLLATE utf8mb4_general_ci"
+      })
+  void alteredTableAdmitsOnlyValidTokens(String changes) throws Exception {
+    for (String driver : List.of("mariadb", "mysql")) {
+      database = Database.create(driver);
+      for (String change : changes.split(";")) {
+        database.execute(change);
+      }
+      try (Connection connection = DriverManager.getConnection(database.url())) {
+        guard.fenced(connection, token("A", 5), begun -> {});
+        var valid = FencingTokens.of(token("a", 5), token("b", 5));
+        guard.fenced(connection, valid, begun -> guard.raiseMark(begun, valid));
+        for (var stale : List.of(token("b", 4), FencingTokens.of(token("a", 6), token("b", 4)))) {
+          assertThrows(
+              StaleTokenException.class, () -> guard.fenced(connection, stale, begun -> {}));
+          assertThrows(
+              StaleTokenException.class,
+              () -> guard.fenced(connection, TEN, begun -> guard.raiseMark(begun, stale)));
+        }
+      }
+    }
+  }
+
+  @Test
+  void groupLocksNoOtherMarkAtSerializable() throws Exception {
+    open("mariadb");
+    pool.setTransactionIsolation("TRANSACTION_SERIALIZABLE");
+    pool.setAutoCommit(false);
+    fence(numbered(1_000, 5), token("other", 5));
+    String other = "SELECT token FROM fencing_marks WHERE resource = 'other' FOR UPDATE NOWAIT";
+    long mark = guard.fencedCall(pool, numbered(1_000, 5), connection -> database.number(other));
+    assertEquals(5, mark);
+  }
+
+  /** Begins a transaction in another thread, and returns when it waits for a mark. */
+  private Future<Void> waiting(FencingTokens tokens, int waiters) throws Exception {
+    var task = new FutureTask<Void>(() -> guard.fencedCall(pool, tokens, connection -> null));
+    new Thread(task).start();
+    String count =
+        "SELECT COUNT(*) FROM information_schema.innodb_trx JOIN information_schema.processlist"
+            + " ON id = trx_mysql_thread_id WHERE trx_state = 'LOCK WAIT' AND db = DATABASE()";
+    do {
+      Thread.sleep(200); // The server refreshes this table only after 100 ms without a read.
+    } while (database.number(count) < waiters);
+    return task;
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"mariadb", "mysql"})
+  void refusedGroupWithNewMarkCausesNoDeadlock(String driver) throws Exception {
+    open(driver);
+    pool.setMaximumPoolSize(3);
+    fence(token("b", 5));
+    List<Future<Void>> lateAndValid =
+        guard.fencedCall(
+            pool,
+            token("b", 6),
+            connection ->
+                List.of(
+                    waiting(FencingTokens.of(token("a", 5), token("b", 5)), 1),
+                    waiting(FencingTokens.of(token("a", 7), token("b", 7)), 2)));
+    lateAndValid.get(1).get();
+    var failure = assertThrows(ExecutionException.class, lateAndValid.get(0)::get);
+    assertEquals(StaleTokenException.class, failure.getCause().getClass());
   }
 
   @ParameterizedTest

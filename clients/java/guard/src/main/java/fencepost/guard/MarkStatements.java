@@ -44,7 +44,7 @@ record MarkStatements(
                 .raise(batches, justBegun)
             : upsertEach(batches);
     if (refused.isPresent()) {
-      explainRefusal(refused.get());
+      explainRefusal(refused.get(), RefusedResource.of(refused.get(), tokens));
     }
   }
 
@@ -113,20 +113,20 @@ record MarkStatements(
   }
 
   /** Always throws. */
-  private void explainRefusal(Sequencer token) throws SQLException {
+  private void explainRefusal(Sequencer token, RefusedResource refused) throws SQLException {
     try (PreparedStatement select = prepare(dialect.isMySql() ? READ + " FOR UPDATE" : READ)) {
       ResultSet row = bind(select, token.resource()).executeQuery();
       if (row.next()) {
         String issuer = dialect.isMySql() ? new String(row.getBytes(1), UTF_8) : row.getString(1);
         long mark = row.getLong(2);
         if (!issuer(token).equals(issuer)) {
-          throw new ForeignTokenException(issuer(token), issuer);
+          throw new ForeignTokenException(issuer(token), issuer, refused);
         }
         if (mark > token.token()) {
-          throw new StaleTokenException(token.token(), mark);
+          throw new StaleTokenException(token.token(), mark, refused);
         }
         if (dialect.isMySql()) {
-          throw new OldSnapshotException(null);
+          throw new OldSnapshotException(refused, null);
         }
       }
     }

@@ -66,13 +66,16 @@ public final class MarksTable {
         throw new InvalidArgumentException(
             "issuer", "is missing: name it in the token, or in MarksTable.withIssuer");
       }
-      if (issuer.isPresent() && !issuer.equals(presented)) {
-        throw new ForeignTokenException(presented.get(), issuer.get());
-      }
       prepared.add(new Sequencer(token.token(), token.resource(), presented));
     }
     if (prepared.isEmpty()) {
       throw new InvalidArgumentException("tokens", "must not be empty");
+    }
+    for (Sequencer token : prepared) {
+      if (issuer.isPresent() && !issuer.equals(token.issuer())) {
+        throw new ForeignTokenException(
+            token.issuer().orElseThrow(), issuer.get(), RefusedResource.of(token, prepared));
+      }
     }
     prepared.sort(ORDER);
     return prepared;
@@ -113,7 +116,7 @@ public final class MarksTable {
         throw new MissingTableException(name, dialect.migration(name), e);
       }
       if (dialect.isOldSnapshot(e)) {
-        throw new OldSnapshotException(e);
+        throw new OldSnapshotException(RefusedResource.UNKNOWN, e);
       }
       throw e;
     }

@@ -7,6 +7,7 @@ import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
@@ -30,6 +31,18 @@ record MySqlMarks(Connection connection, String quotedTable, int timeoutSeconds)
   /** The admissions of a mark that the snapshot lacks. No row has this number. */
   private static final long UNSEEN = Long.MAX_VALUE;
 
+  /** MariaDB turns a longer list of names into a join, which may scan the table. */
+  private static final int LIST_MAX = 999;
+
+  private static final int NO_SUCH_INDEX = 1176;
+  private static final int OVERFLOW = 1690;
+
+  private enum Outcome {
+    RAISED,
+    REFUSED,
+    UNPROVEN
+  }
+
   /** Returns the first token that is refused. No batch has a resource twice. */
   Optional<Sequencer> raise(List<List<Sequencer>> batches, boolean justBegun) throws SQLException {
     if (justBegun && batches.size() == 1 && raiseWithoutSnapshot(batches.get(0))) {
@@ -50,64 +63,99 @@ record MySqlMarks(Connection connection, String quotedTable, int timeoutSeconds)
 
   /** This would not notice an old snapshot, and does not say which token is refused. */
   private boolean raiseWithoutSnapshot(List<Sequencer> batch) throws SQLException {
-    // A new mark needs the second statement, because a required fence notes only updates.
-    return raiseAll(batch, ADMITS, token -> 0) || raiseAll(batch, ADMITS, token -> 0);
+    Outcome outcome = raiseAll(batch, ADMITS, token -> 0);
+    if (outcome == Outcome.UNPROVEN) {
+      // A new mark needs this second statement, because a required fence notes only updates.
+      outcome = raiseAll(batch, ADMITS, token -> 0);
+    }
+    if (outcome == Outcome.REFUSED && batch.size() > 1) {
+      // The failure has unlocked the new rows. Locking them after later ones could deadlock.
+      update("ROLLBACK AND CHAIN");
+    }
+    return outcome == Outcome.RAISED;
   }
 
   /** Also refuses a token if its mark has admitted another transaction since the snapshot. */
   private Optional<Sequencer> raiseLocked(List<Sequencer> batch) throws SQLException {
-    ToLongFunction<Sequencer> before = readAdmissions(batch);
-    if (raiseAll(batch, ADMITS_SNAPSHOT, before)) {
-      return Optional.empty();
+    try {
+      if (raiseAll(batch, ADMITS_SNAPSHOT, readAdmissions(batch)) == Outcome.RAISED) {
+        return Optional.empty();
+      }
+    } catch (SQLException e) {
+      if (e.getErrorCode() != NO_SUCH_INDEX) {
+        throw e;
+      }
     }
-    // The marks are locked, so only this transaction's writes can change what it reads.
-    ToLongFunction<Sequencer> after = readAdmissions(batch);
-    return batch.stream()
-        .filter(token -> after.applyAsLong(token) - before.applyAsLong(token) != 1)
-        .findFirst();
+    if (batch.size() == 1) {
+      return Optional.of(batch.get(0));
+    }
+    // Halving finds the first refusal. Single marks need no primary key, and suit any collation.
+    int half = batch.size() / 2;
+    Optional<Sequencer> refused = raiseLocked(batch.subList(0, half));
+    return refused.isPresent() ? refused : raiseLocked(batch.subList(half, batch.size()));
   }
 
   /**
-   * Returns whether every mark was raised. A changed row counts 2, and a new or unchanged one at
-   * most 1, so no other outcome reaches twice the number of marks.
+   * A row that does not meet the condition fails the statement by an overflow, in every SQL mode.
+   * The row count cannot show a refusal: with system versioning, or a trigger that sets a
+   * timestamp, a refused row counts as changed.
    */
-  private boolean raiseAll(
+  private Outcome raiseAll(
       List<Sequencer> batch, String condition, ToLongFunction<Sequencer> admissions)
       throws SQLException {
-    String update =
-        "token = IF(%1$s, VALUES(token), token), admissions = admissions + (%1$s)"
+    String changes =
+        "token = IF(%1$s, VALUES(token), token), admissions = admissions + SIGN(~0 + IF(%1$s, 0, 1))"
             .formatted(condition);
-    int count =
-        insert(batch, token -> token.token() + ", " + admissions.applyAsLong(token), update);
-    return count == 2 * batch.size();
+    try {
+      int count =
+          insert(batch, token -> token.token() + ", " + admissions.applyAsLong(token), changes);
+      // A new row counts 1, and an updated one 2, or 3 with system versioning.
+      return count >= 2 * batch.size() ? Outcome.RAISED : Outcome.UNPROVEN;
+    } catch (SQLException e) {
+      if (e.getErrorCode() != OVERFLOW) {
+        throw e;
+      }
+      return Outcome.REFUSED;
+    }
   }
 
   /** The function returns the token and the admissions of a row. */
-  private int insert(List<Sequencer> batch, Function<Sequencer, String> numbers, String update)
+  private int insert(List<Sequencer> batch, Function<Sequencer, String> numbers, String changes)
       throws SQLException {
     String rows =
         batch.stream()
             .map(token -> "(" + names(token) + ", " + numbers.apply(token) + ")")
             .collect(joining(", "));
+    return update(
+        "INSERT INTO %s (resource, issuer, token, admissions) VALUES %s ON DUPLICATE KEY UPDATE %s"
+            .formatted(quotedTable, rows, changes));
+  }
+
+  private int update(String sql) throws SQLException {
     try (Statement statement = connection.createStatement()) {
-      return limit(statement)
-          .executeUpdate(
-              "INSERT INTO %s (resource, issuer, token, admissions) VALUES %s ON DUPLICATE KEY UPDATE %s"
-                  .formatted(quotedTable, rows, update));
+      return limit(statement).executeUpdate(sql);
     }
   }
 
   private ToLongFunction<Sequencer> readAdmissions(List<Sequencer> batch) throws SQLException {
-    String keys = batch.stream().map(token -> literal(token.resource())).collect(joining(", "));
+    List<String> names = batch.stream().map(token -> literal(token.resource())).toList();
+    var lists = new ArrayList<String>();
+    for (int start = 0; start < names.size(); start += LIST_MAX) {
+      List<String> part = names.subList(start, Math.min(start + LIST_MAX, names.size()));
+      lists.add("resource IN (" + String.join(", ", part) + ")");
+    }
+    boolean isSingle = batch.size() == 1;
     // At SERIALIZABLE, this read takes locks, so it must not scan.
+    String source = isSingle ? quotedTable : quotedTable + " FORCE INDEX (PRIMARY)";
     String sql =
-        "SELECT HEX(resource), admissions FROM %s FORCE INDEX (PRIMARY) WHERE resource IN (%s)"
-            .formatted(quotedTable, keys);
+        "SELECT HEX(resource), admissions FROM %s WHERE %s"
+            .formatted(source, String.join(" OR ", lists));
     Map<String, Long> admissions = new HashMap<>();
     try (Statement statement = connection.createStatement()) {
       ResultSet row = limit(statement).executeQuery(sql);
       while (row.next()) {
-        admissions.put(row.getString(1), row.getLong(2));
+        // The column's collation may have found another spelling.
+        admissions.put(isSingle ? hex(batch.get(0).resource()) : row.getString(1), row.getLong(2));
       }
     }
     return token -> admissions.getOrDefault(hex(token.resource()), UNSEEN);

@@ -86,7 +86,7 @@ class JdbcGuardTest {
 
   @Test
   void onlyAnOldSnapshotIsTemporary() {
-    assertTrue(new OldSnapshotException(null).isTemporary());
+    assertTrue(new OldSnapshotException(RefusedResource.UNKNOWN, null).isTemporary());
     assertFalse(new StaleTokenException(1, 2).isTemporary());
     assertFalse(new ForeignTokenException("test", "prod").isTemporary());
     assertFalse(new MissingTableException("marks", "a statement", null).isTemporary());
