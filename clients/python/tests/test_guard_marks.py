@@ -22,6 +22,8 @@ from fencepost.guard import (
     TransactionError,
     create_table_sql,
 )
+from fencepost.guard._driver_errors import code_of
+from fencepost.guard._http import refusal_for
 from fencepost.guard.dbapi import araise_mark, fenced, raise_mark
 from fencepost.testing import MemoryCluster
 
@@ -198,6 +200,31 @@ def test_errors_can_be_copied_and_pickled(db):
     for error in [no_issuer.value, ForeignTokenError("a", "b")]:
         for twin in [copy.deepcopy(error), pickle.loads(pickle.dumps(error))]:
             assert (type(twin), vars(twin), str(twin)) == (type(error), vars(error), str(error))
+
+
+def test_refusal_has_its_resource_and_names_it_in_a_group(db):
+    write(db, fence(5, "b"))
+    stale = "stale fencing token: presented 4, required at least 5"
+    for others, message in ([], stale), ([fence(5, "a")], f"{stale} (resource b)"):
+        with pytest.raises(StaleTokenError) as caught:
+            write(db, [fence(4, "b"), *others])
+        for error in caught.value, pickle.loads(pickle.dumps(caught.value)):
+            assert (error.resource, error.args, str(error)) == ("b", (4, 5), message)
+
+
+def test_response_to_a_foreign_token_names_no_resource(db):
+    tokens = [fence(5, "a"), fence(5, "b", issuer="test")]
+    refused = pytest.raises(ForeignTokenError, match=r"\(resource b\)$")
+    with refused as caught, fenced(db, tokens, issuer=tokens[0].issuer):
+        pass
+    assert "(resource" not in str(refusal_for(caught.value, "PUT"))
+
+
+def test_number_of_a_mysql_error_is_found_in_each_driver():
+    class ConnectorError(Exception):
+        errno, sqlstate = 1690, "22003"
+
+    assert code_of(Exception(1690, "overflow")) == code_of(ConnectorError("overflow")) == 1690
 
 
 def test_core_loads_no_stack():

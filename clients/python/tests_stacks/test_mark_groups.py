@@ -166,7 +166,7 @@ def test_each_name_keeps_its_own_exact_token(db: Database, run: Any) -> None:
     run(fences[::-1])
     assert db.marks() == [each.token for each in fences]
     for each in fences:
-        with pytest.raises(StaleTokenError, match=f"at least {each.token}$"):
+        with pytest.raises(StaleTokenError, match=f"at least {each.token} "):
             run([fence(1, "another"), replace(each, token=each.token - 1)])
 
 
@@ -174,9 +174,9 @@ def test_each_name_keeps_its_own_exact_token(db: Database, run: Any) -> None:
 def test_first_refusal_in_order_is_reported(db: Database, run: Any) -> None:
     run([fence(5, "a"), fence(6, "c"), fence(7, "d")])
     valid = [fence(9, "a"), fence(9, "b")]
-    with pytest.raises(StaleTokenError, match=r"presented 2, required at least 6$"):
+    with pytest.raises(StaleTokenError, match=r"presented 2, required at least 6 \(resource c\)$"):
         run([Fence(token=9, resource="d", issuer="test"), fence(2, "c"), *valid])
-    with pytest.raises(ForeignTokenError, match=r'issued by "test"'):
+    with pytest.raises(ForeignTokenError, match=r'issued by "test".* \(resource c\)$'):
         run([fence(2, "d"), Fence(token=9, resource="c", issuer="test"), *valid])
     assert db.marks() == [5, 6, 7]
 
@@ -194,7 +194,7 @@ def test_two_tokens_of_a_resource_are_presented_in_their_order(db: Database, run
     for tokens in ([fence(7), fence(6)], [fence(6), fence(7), fence(6)]):
         with pytest.raises(StaleTokenError, match=r"presented 6, required at least 7$"):
             run(tokens)
-    with pytest.raises(StaleTokenError, match=r"presented 1, required at least 8$"):
+    with pytest.raises(StaleTokenError, match=r"presented 1, required at least 8 \(resource s\)$"):
         run([fence(6), fence(7), fence(1, "s")])
     with pytest.raises(ForeignTokenError):
         run([fence(1, "new"), Fence(token=1, resource="new", issuer="test")])
@@ -244,7 +244,8 @@ def test_group_notices_an_old_snapshot(db: Database, newer: str) -> None:
         connection.begin()
         connection.cursor().execute("SELECT * FROM accounts")
         db.deposit(fence(5, newer))
-        with pytest.raises(OldSnapshotError), dbapi.fenced(connection, group(3, 6)):
+        refused = pytest.raises(OldSnapshotError, match=rf"\(resource {newer}\)$")
+        with refused, dbapi.fenced(connection, group(3, 6)):
             pass
         connection.commit()
     assert set(db.marks()) == {5}
@@ -319,3 +320,20 @@ def test_refused_group_with_a_new_mark_causes_no_deadlock(db: Database) -> None:
         valid.result()
         with pytest.raises(StaleTokenError):
             late.result()
+
+
+@only("mysql")
+@pytest.mark.parametrize("driver", [pymysql, MySQLdb])
+def test_one_statement_shows_whether_a_transaction_is_open(db: Database, driver: Any) -> None:
+    def statements() -> int:
+        cursor.execute("SHOW SESSION STATUS LIKE 'Questions'")
+        return int(cursor.fetchone()[1])
+
+    server = {**SERVERS["mysql"], "database": db.name, "autocommit": True}
+    with closing(driver.connect(**server)) as connection:
+        cursor = connection.cursor()
+        cursor.execute("BEGIN")
+        before = statements()
+        dbapi.raise_mark(connection, group(2))
+        # The check, three statements for the marks, and the count itself.
+        assert statements() - before == 5

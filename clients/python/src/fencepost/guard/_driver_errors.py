@@ -17,8 +17,10 @@ def code_of(error: BaseException) -> object:
     if type(cause).__module__ == "django.db.utils":
         cause = cause.__cause__ or cause
     first = next(iter(cause.args), None)
-    if isinstance(first, int):
-        return first
+    # MariaDB's own connector has the number only in `errno`.
+    for number in first, getattr(cause, "errno", None):
+        if isinstance(number, int):
+            return number
     return getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None) or str(first)
 
 

@@ -1,5 +1,6 @@
 """How each DB-API driver shows its transaction, and begins one that only the block can commit."""
 
+import re
 import warnings
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterator
@@ -235,12 +236,17 @@ class _MySql(Driver):
 
     def in_transaction(self) -> bool:
         # Neither driver knows this after a query, and only MariaDB has a variable for it.
+        names = ["transaction_read_only", "tx_read_only"]
+        # MariaDB before 11.1 has only the second name. A proxy may report another server's version.
+        version = getattr(self.connection, "get_server_info", str)()
+        if re.search(r"\b(10\.\d+|11\.0)\.\d+.*MariaDB", str(version)):
+            names.reverse()
         try:
-            return self._refuses_setting("transaction_read_only")
+            return self._refuses_setting(names[0])
         except Exception as error:
             if code_of(error) != MYSQL_NO_VARIABLE:
                 raise
-        return self._refuses_setting("tx_read_only")  # MariaDB before 11.1
+        return self._refuses_setting(names[1])
 
     def _refuses_setting(self, name: str) -> bool:
         """Gives the next transaction the session's value, which fails inside a transaction."""

@@ -1,5 +1,7 @@
 """The errors of a fenced transaction. Pickle makes each one again from its `args`."""
 
+from collections.abc import Iterable
+
 from .._errors import FencepostError, InvalidArgumentError
 
 # The issuer of `MemoryCluster.isolated`.
@@ -10,7 +12,30 @@ _RECOVERY = (
 )
 
 
-class ForeignTokenError(FencepostError):
+class RefusalError(FencepostError):
+    """A guard has refused a token. A table of marks sets `resource` to that of the token."""
+
+    resource: str | None = None
+    # Names the resource in the message, if the call had several.
+    _suffix = ""
+
+    def __str__(self) -> str:
+        return super().__str__() + self._suffix
+
+
+def name_resource(error: RefusalError, resource: str, resources: Iterable[str]) -> None:
+    """Records that `resource` was refused, in a call that has presented tokens for `resources`."""
+    error.resource = resource
+    if any(other != resource for other in resources):
+        error._suffix = f" (resource {resource})"
+
+
+def without_resource(error: RefusalError) -> str:
+    """Returns the message for a remote caller, who must not learn the names of other locks."""
+    return str(error).removesuffix(error._suffix)
+
+
+class ForeignTokenError(RefusalError):
     """The token is of the issuer `presented`, but the mark or the guard has `expected`."""
 
     def __init__(self, presented: str, expected: str) -> None:
@@ -22,7 +47,7 @@ class ForeignTokenError(FencepostError):
         advice = _RECOVERY if self.expected == MEMORY_ISSUER else ""
         return (
             f'foreign fencing token: issued by "{self.presented}",'
-            f' but this resource is fenced by "{self.expected}"{advice}'
+            f' but this resource is fenced by "{self.expected}"{advice}{self._suffix}'
         )
 
 
@@ -33,7 +58,7 @@ class ForeignResourceError(ForeignTokenError):
         return f"foreign fencing token: it is for {self.presented}, not for {self.expected}"
 
 
-class OldSnapshotError(FencepostError):
+class OldSnapshotError(RefusalError):
     """In MySQL, another transaction was admitted since this one first read. Run it again."""
 
     is_temporary = True

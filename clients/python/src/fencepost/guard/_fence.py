@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from urllib.parse import quote, unquote
 
 from .. import _validate
-from .._errors import FencepostError, InvalidArgumentError
-from ._errors import ForeignResourceError, ForeignTokenError, MissingIssuerError
+from .._errors import InvalidArgumentError
+from ._errors import ForeignResourceError, ForeignTokenError, MissingIssuerError, RefusalError
 from ._headers import parse_token, select
 
 TOKEN = "x-fencing-token"
@@ -19,7 +19,7 @@ _NAMES = (TOKEN, RESOURCE, ISSUER)
 _UNESCAPED = "".join(char for char in string.punctuation if char not in '%,;"\\')
 
 
-class StaleTokenError(FencepostError):
+class StaleTokenError(RefusalError):
     """A newer holder has written, so this write was refused. Stop: a retry cannot succeed."""
 
     def __init__(self, presented: int, required: int) -> None:
@@ -28,7 +28,8 @@ class StaleTokenError(FencepostError):
         self.required = required
 
     def __str__(self) -> str:
-        return f"stale fencing token: presented {self.presented}, required at least {self.required}"
+        tokens = f"presented {self.presented}, required at least {self.required}"
+        return f"stale fencing token: {tokens}{self._suffix}"
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -9,7 +9,7 @@ from .. import _validate
 from .._errors import FencepostError, InvalidArgumentError
 from .._threads import log_error
 from ._driver_errors import is_missing_savepoint
-from ._errors import ForeignTokenError, MissingIssuerError
+from ._errors import ForeignTokenError, MissingIssuerError, without_resource
 from ._fence import ISSUER, RESOURCE, TOKEN, Fence, StaleTokenError, parse_headers
 
 FENCE_KEY = "fencepost.fence"
@@ -156,7 +156,7 @@ def refusal_for(error: BaseException, method: str) -> Refusal | None:
         fields["presented"] = _json_token(error.presented)
         fields["required"] = _json_token(error.required)
     elif isinstance(error, ForeignTokenError):
-        status, message = 403, str(error)
+        status, message = 403, without_resource(error)
     elif isinstance(error, MissingIssuerError):
         status, message = 400, _NO_ISSUER
     elif isinstance(error, _RejectedError):

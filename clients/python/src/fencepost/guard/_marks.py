@@ -1,6 +1,6 @@
 """The table of marks: its statements, their order, and the verdict. Adapters run the statements."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
@@ -13,7 +13,14 @@ from . import _mark_groups as groups
 from ._cursor import Executor, Steps
 from ._dialects import check_dialect, quote_name, table_parts
 from ._driver_errors import is_missing_table, is_old_snapshot, is_trigger_refusal
-from ._errors import ForeignTokenError, MissingIssuerError, MissingTableError, OldSnapshotError
+from ._errors import (
+    ForeignTokenError,
+    MissingIssuerError,
+    MissingTableError,
+    OldSnapshotError,
+    RefusalError,
+    name_resource,
+)
 from ._fence import Fence, StaleTokenError
 
 TABLE = "fencing_marks"
@@ -110,7 +117,9 @@ class Marks:
         """
         for fence in self._fences:
             if self._issuer not in (None, fence.issuer):
-                raise ForeignTokenError(str(fence.issuer), str(self._issuer))
+                foreign = ForeignTokenError(str(fence.issuer), str(self._issuer))
+                name_resource(foreign, fence.resource, (each.resource for each in self._fences))
+                raise foreign
         table = _quote_table(self._table, dialect)
         try:
             if dialect == "mysql":
@@ -119,8 +128,7 @@ class Marks:
             is_group = dialect == "postgresql" and _is_group(self._fences)
             if is_group and (yield from groups.raise_in_postgres(executor, table, self._fences)):
                 return
-            for fence in self._fences:
-                yield from _raise_at_once(executor, table, fence)
+            yield from _raise_each(_raise_at_once, executor, table, self._fences)
         except Exception as error:
             if is_missing_table(error, self._table):
                 raise MissingTableError(self._missing(dialect)) from error
@@ -140,6 +148,20 @@ class Marks:
 def _is_group(fences: list[Fence]) -> bool:
     """A resource with two tokens or issuers needs a verdict on each, so it prevents a group."""
     return 1 < len(fences) == len({fence.resource for fence in fences})
+
+
+def _raise_each(
+    raise_one: Callable[[Executor, str, Fence], Steps[None]],
+    executor: Executor,
+    table: str,
+    fences: list[Fence],
+) -> Steps[None]:
+    for fence in fences:
+        try:
+            yield from raise_one(executor, table, fence)
+        except RefusalError as error:
+            name_resource(error, fence.resource, (each.resource for each in fences))
+            raise
 
 
 def _raise_at_once(executor: Executor, table: str, fence: Fence) -> Steps[None]:
@@ -173,8 +195,7 @@ def _raise_in_mysql(
     yield from groups.lock_in_mysql(executor, table, fences)
     if is_group and (yield from groups.raise_locked_in_mysql(executor, table, fences)):
         return
-    for fence in fences:
-        yield from _raise_locked(executor, table, fence)
+    yield from _raise_each(_raise_locked, executor, table, fences)
 
 
 def _raise_locked(executor: Executor, table: str, fence: Fence) -> Steps[None]:
