@@ -5,6 +5,7 @@ import { test } from "node:test";
 
 import initSqlJs from "sql.js";
 
+import { responseTo } from "../src/guard/admission.js";
 import { marksTableSql, type Fences, type MarkOptions } from "../src/guard/index.js";
 import { parseBlock, parseMarks } from "../src/guard/transactions/arguments.js";
 import { controlsTransaction, firstValue, type Statement } from "../src/guard/transactions/statement.js";
@@ -46,6 +47,19 @@ test("the first token decides the issuer, unless the guard has one", async () =>
   const foreign = { name: "ForeignTokenError", presented: "test", expected: "the prod" };
   for (const token of [4n, 5n, 6n]) await assert.rejects(raise(fence(token, "a", "test")), foreign);
   await assert.rejects(raise(fence(4n, "new", "test"), { issuer: "the prod" }), foreign);
+});
+
+test("a refusal has its resource, and names it in a group, but not in a response", async () => {
+  const { raise } = await open();
+  await raise(fence(5n, "b"));
+  const message = "stale fencing token: presented 4, required at least 5";
+  await assert.rejects(raise(fence(4n, "b")), { resource: "b", message });
+  await assert.rejects(raise([fence(4n, "b"), fence(4n)]), { resource: "b", message: `${message} (resource b)` });
+  for (const options of [{}, { issuer: "prod" }]) {
+    const refused = raise([fence(5n), fence(5n, "b", "test")], options);
+    await assert.rejects(refused, { resource: "b", message: /by "prod" \(resource b\)$/ });
+    assert.doesNotMatch(String(await refused.catch((error) => responseTo(error)?.body)), /\(resource|undefined/);
+  }
 });
 
 test("the error for a mark that a test has left says how to recover", async () => {

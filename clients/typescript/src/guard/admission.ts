@@ -6,7 +6,7 @@ import { sharedByCopies } from "../copies.js";
 import { FencepostError, InvalidArgumentError } from "../errors.js";
 import { checkCallback, checkOptions, validName } from "../validate.js";
 import { limitedWarning } from "../warning.js";
-import { ForeignTokenError, MissingIssuerError, StaleTokenError } from "./errors.js";
+import { ForeignTokenError, MissingIssuerError, resourceSuffix, StaleTokenError } from "./errors.js";
 import { hasToken, ISSUER, parseHeaders, REQUIRED, TOKEN, type Fence, type HasHeaders } from "./headers.js";
 
 const SAFE_METHODS = ["GET", "HEAD", "OPTIONS", "TRACE"];
@@ -103,7 +103,11 @@ export function fenceOf(request: AnyRequest): Fence {
 
 /** Returns the response to an error of a handler, if a guard has refused the request's token. */
 export function responseTo(error: unknown): Refusal | undefined {
-  if (error instanceof ForeignTokenError) return refusal(403, { error: error.message });
+  if (error instanceof ForeignTokenError) {
+    // The caller must not learn the names of the handler's other locks.
+    const suffix = resourceSuffix({ resource: error.resource ?? "", isInGroup: true });
+    return refusal(403, { error: error.message.replace(suffix, "") });
+  }
   if (error instanceof MissingIssuerError) return refusal(400, { error: MISSING_ISSUER });
   if (!(error instanceof StaleTokenError)) return undefined;
   const { presented, required } = error;

@@ -5,15 +5,29 @@ const TEST_MARK_ADVICE =
   "; if a test has left this mark, stop all holders and delete it " +
   "(a protected mark in PostgreSQL: between ALTER TABLE ... DISABLE TRIGGER USER and ENABLE TRIGGER USER)";
 
+/** The resource of a token that a table of marks refuses. */
+interface Refused {
+  resource: string;
+  /** If the call has several resources, the message names this one. */
+  isInGroup: boolean;
+}
+
+export const resourceSuffix = (refused?: Refused): string =>
+  refused?.isInGroup ? ` (resource ${refused.resource})` : "";
+
 /** A newer holder has written, so this write was refused. Stop: a retry cannot succeed. */
 export class StaleTokenError extends FencepostError {
   override name = "StaleTokenError";
+  /** The resource of the token, if a table of marks has refused it. */
+  declare readonly resource?: string;
 
   constructor(
     readonly presented: bigint,
     readonly required: bigint,
+    refused?: Refused,
   ) {
-    super(`stale fencing token: presented ${presented}, required at least ${required}`);
+    super(`stale fencing token: presented ${presented}, required at least ${required}${resourceSuffix(refused)}`);
+    if (refused) this.resource = refused.resource;
   }
 }
 
@@ -32,17 +46,21 @@ export class RowNotFoundError extends FencepostError {
  */
 export class ForeignTokenError extends FencepostError {
   override name = "ForeignTokenError";
+  /** The resource of the token, if a table of marks has refused it. */
+  declare readonly resource?: string;
 
   constructor(
     readonly presented: string,
     readonly expected: string,
     message?: string,
+    refused?: Refused,
   ) {
-    const advice = expected === "memory" ? TEST_MARK_ADVICE : "";
+    const details = (expected === "memory" ? TEST_MARK_ADVICE : "") + resourceSuffix(refused);
     super(
       message ??
-        `foreign fencing token: issued by "${presented}", but this resource is fenced by "${expected}"${advice}`,
+        `foreign fencing token: issued by "${presented}", but this resource is fenced by "${expected}"${details}`,
     );
+    if (refused) this.resource = refused.resource;
   }
 }
 
@@ -52,10 +70,12 @@ export class OldSnapshotError extends FencepostError {
 
   constructor(
     readonly resource: string,
-    options?: { cause?: unknown },
+    /** `orLater` means that the server has refused a group, and has not said for which of its marks. */
+    options?: { cause?: unknown; orLater?: boolean },
   ) {
+    const mark = options?.orLater ? `${resource} or of a later resource` : resource;
     super(
-      `the transaction's snapshot is older than the mark of ${resource}; run it again, and raise the mark before the first read`,
+      `the transaction's snapshot is older than the mark of ${mark}; run it again, and raise the mark before the first read`,
       options,
     );
   }

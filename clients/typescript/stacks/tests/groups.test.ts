@@ -105,7 +105,7 @@ for (const [name, dialects, create] of stacks) {
       await raise([fence(1n, "a"), fence(8n, "c"), fence(9n, "e"), { ...fence(1n, "f"), issuer: "test" }]);
       const before = await marksOf(observer);
       const fences = [..."fedcba"].map((resource) => fence(5n, resource));
-      const first = { ...stale, presented: 5n, required: 8n };
+      const first = { ...stale, presented: 5n, required: 8n, resource: "c" };
       await assert.rejects(raise(fences), first);
       await assert.rejects(raise([fence(5n, "a"), fence(5n, "f")]), { name: "ForeignTokenError", expected: "test" });
       let joined: Promise<unknown> = Promise.resolve();
@@ -141,6 +141,21 @@ for (const [name, dialects, create] of stacks) {
 
     if (dialect !== "mysql") continue;
 
+    test(`${name}: a refused group with a new mark causes no deadlock`, async (t) => {
+      const { observer, raise } = await open(t);
+      const { knex, admit } = observer;
+      await admit(5n, "b");
+      const inserts = () => knex("information_schema.processlist").whereRaw("db = DATABASE() AND info LIKE 'INSERT%'");
+      const outcomes = await onKnex.fenced(knex, fence(6n, "b"), async () => {
+        const late = assert.rejects(raise([fence(5n, "a"), fence(5n, "b")]), stale);
+        await until(async () => (await inserts()).length === 1);
+        const valid = onKnex.fenced(knex, [fence(7n, "a"), fence(7n, "b")], nothing);
+        await until(async () => (await inserts()).length === 2);
+        return [late, valid];
+      });
+      await Promise.all(outcomes);
+    });
+
     test(`${name}: a joined group names the first mark that is newer than its snapshot`, async (t) => {
       const { observer, stack, raise } = await open(t);
       await raise([fence(1n, "a"), fence(1n, "b")]);
@@ -162,7 +177,7 @@ for (const [name, ...changes] of [
   ["system versioning", "ALTER TABLE fencing_marks ADD SYSTEM VERSIONING"],
   [
     "a trigger that changes each row",
-    "ALTER TABLE fencing_marks ADD changes INT NOT NULL DEFAULT 0",
+    "ALTER TABLE fencing_marks ADD changes INT NOT NULL DEFAULT 0, MODIFY admissions BIGINT UNSIGNED NOT NULL",
     "CREATE TRIGGER counting BEFORE UPDATE ON fencing_marks FOR EACH ROW SET NEW.changes = OLD.changes + 1",
   ],
   ["no primary key", "ALTER TABLE fencing_marks DROP PRIMARY KEY, ADD UNIQUE (resource)"],
@@ -198,6 +213,19 @@ test("MySQL: at SERIALIZABLE, a group locks no mark of another resource", async 
     };
     await knex.transaction(work, { isolationLevel: "serializable" });
   }
+});
+
+test("MariaDB: the server's own refusal of a group's snapshot blames no single mark", async (t) => {
+  const { knex, admit } = await database(t, "mysql");
+  const [settings] = await knex.raw<[unknown[]]>("SHOW VARIABLES LIKE 'innodb_snapshot_isolation'");
+  if (settings.length === 0) return t.skip("the server does not check snapshots");
+  const late = async (trx: Knex.Transaction) => {
+    await trx.raw("SET innodb_snapshot_isolation = ON");
+    await trx("accounts");
+    await admit(1n, "b");
+    await onKnex.raiseMark(trx, [fence(1n, "a"), fence(1n, "b")]);
+  };
+  await assert.rejects(knex.transaction(late), { name: "OldSnapshotError", message: /of a or of a later resource/ });
 });
 
 /** Transactions that the guard begins, but that can have a snapshot before its first statement. */

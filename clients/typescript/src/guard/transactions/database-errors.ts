@@ -37,7 +37,7 @@ export function isOldSnapshot(error: unknown): boolean {
 /** Whether a sum is too large for MySQL. The server may translate the message, and a driver may drop the code. */
 export function isOverflow(error: unknown): boolean {
   const { code, message } = original(error);
-  return code === "1690" || message.includes("BIGINT value is out of range");
+  return code === "1690" || message.includes("BIGINT UNSIGNED value is out of range");
 }
 
 /** Whether MySQL lacks the index that a hint names. */

@@ -46,24 +46,28 @@ export function marksTableSql(dialect: Dialect | "postgresql" | "mariadb", table
  * have been raised. A transaction `isFresh` if the guard has begun it, and no other statement can have run in it.
  */
 export function* raiseAll(dialect: Dialect, { table, issuer, marks }: Marks, isFresh = false): Steps<void> {
+  const isInGroup = marks[0]?.resource !== marks.at(-1)?.resource;
   const foreign = issuer && marks.find((mark) => mark.issuer !== issuer);
-  if (foreign) throw new ForeignTokenError(foreign.issuer, issuer);
+  if (foreign) throw new ForeignTokenError(foreign.issuer, issuer, undefined, { ...foreign, isInGroup });
   const name = quoted(dialect, table);
-  const attempt = dialect !== "mysql" ? upsert : isFresh ? raiseFresh : raiseLocked;
+  const attempt = <T>(step: (table: string, batch: Mark[]) => Steps<T>, batch: Mark[]) =>
+    explained(dialect, table, batch, step(name, batch));
 
   // An admitted token is admitted again, so halving a refused batch finds its first refusal.
   function* raise(batch: Mark[]): Steps<void> {
-    if (yield* explained(dialect, table, batch[0]!, attempt(name, batch))) return;
-    if (batch.length === 1) throw yield* refusal(dialect, name, batch[0]!);
+    if (yield* attempt(dialect === "mysql" ? raiseLocked : upsert, batch)) return;
+    if (batch.length === 1) throw yield* refusal(dialect, name, batch[0]!, isInGroup);
     const half = Math.floor(batch.length / 2);
     yield* raise(batch.slice(0, half));
     yield* raise(batch.slice(half));
   }
 
   const batches = batchesOf(marks, BATCH_MAX[dialect]);
-  // MySQL's snapshot begins with the first read. It must not be older than the wait for a later mark.
-  if (attempt === raiseLocked)
-    for (const batch of batches) yield* explained(dialect, table, batch[0]!, lock(name, batch));
+  if (dialect === "mysql") {
+    if (isFresh && batches.length === 1 && (yield* attempt(raiseFresh, batches[0]!))) return;
+    // The snapshot begins with the first read. It must not be older than the wait for a later mark.
+    for (const batch of batches) yield* attempt(lock, batch);
+  }
   for (const batch of batches) yield* raise(batch);
 }
 
@@ -81,12 +85,14 @@ function batchesOf(marks: Mark[], max: number): Mark[][] {
 }
 
 /** Runs `steps`, and translates the database's errors. Returns false if the marks were not raised. */
-function* explained<T>(dialect: Dialect, table: string, mark: Mark, steps: Steps<T>): Steps<T | false> {
+function* explained<T>(dialect: Dialect, table: string, batch: Mark[], steps: Steps<T>): Steps<T | false> {
   try {
     return yield* steps;
   } catch (cause) {
     if (isMissingTable(dialect, cause)) throw new MissingTableError(table, dialect, { cause });
-    if (dialect === "mysql" && isOldSnapshot(cause)) throw new OldSnapshotError(mark.resource, { cause });
+    if (dialect === "mysql" && isOldSnapshot(cause)) {
+      throw new OldSnapshotError(batch[0]!.resource, { cause, orLater: batch.length > 1 });
+    }
     // A table without a primary key still takes single marks.
     if (dialect === "mysql" && isMissingIndex(cause)) return false;
     // The triggers of the other databases only see admitted tokens.
@@ -114,7 +120,12 @@ function* upsert(table: string, marks: Mark[]): Steps<boolean> {
 }
 
 /** Reads the mark, and returns why it was not raised. */
-function* refusal(dialect: Dialect, table: string, { resource, issuer, token }: Mark): Steps<Error> {
+function* refusal(
+  dialect: Dialect,
+  table: string,
+  { resource, issuer, token }: Mark,
+  isInGroup: boolean,
+): Steps<Error> {
   const mysql = dialect === "mysql";
   const text = mysql
     ? `SELECT CONCAT(token, ' ', issuer) AS mark FROM ${table} WHERE resource = ? FOR UPDATE`
@@ -122,8 +133,8 @@ function* refusal(dialect: Dialect, table: string, { resource, issuer, token }: 
   const row = firstValue(yield { text, values: [mysql ? Buffer.from(resource) : resource], returns: "rows" });
   const [, required, expected] = /^(\d+) (.+)$/s.exec(row ?? "") ?? [];
   if (required && expected) {
-    if (expected !== issuer) return new ForeignTokenError(issuer, expected);
-    if (BigInt(required) > token) return new StaleTokenError(token, BigInt(required));
+    if (expected !== issuer) return new ForeignTokenError(issuer, expected, undefined, { resource, isInGroup });
+    if (BigInt(required) > token) return new StaleTokenError(token, BigInt(required), { resource, isInGroup });
     if (mysql) return new OldSnapshotError(resource);
   }
   return new FencepostError(

@@ -3,14 +3,9 @@
 
 import type { Mark } from "./arguments.js";
 import { isOverflow } from "./database-errors.js";
-import { firstValues, type Statement, type Steps } from "./statement.js";
+import { command, firstValues, type Statement, type Steps } from "./statement.js";
 
 const ADMITS = "issuer = VALUES(issuer) AND token <= VALUES(token)";
-/**
- * Fails the statement in every SQL mode. The row count cannot show a refusal: a trigger that sets a timestamp, or
- * MariaDB's system versioning, makes a refused row count like a raised one.
- */
-const OVERFLOW = "0 * (admissions + 9223372036854775807 + 1)";
 /** MariaDB turns a longer list of values into a join, which may scan the table. */
 const LIST_MAX = 999;
 
@@ -28,11 +23,13 @@ export function* raiseLocked(table: string, marks: Mark[]): Steps<boolean> {
   return count >= 2 * marks.length;
 }
 
-/** Locks and raises marks at once. It cannot notice an old snapshot, so the transaction must not have one yet. */
+/** Locks and raises marks at once. It would miss an old snapshot, and it may roll back, so it must come first. */
 export function* raiseFresh(table: string, marks: Mark[]): Steps<boolean> {
   let count = yield* raise(table, marks, ADMITS);
   // A new row counts 1 instead of 2, and a required fence notes only an update.
   if (count > 0 && count < 2 * marks.length) count = yield* raise(table, marks, ADMITS);
+  // A refusal has unlocked the new rows. Locking them after later ones could deadlock.
+  if (count === 0 && marks.length > 1) yield command("ROLLBACK AND CHAIN");
   return count >= 2 * marks.length;
 }
 
@@ -53,10 +50,14 @@ function* readAdmissions(table: string, marks: Mark[]): Steps<string[]> {
   return values.flatMap((name) => seen.get(name.toString("hex").toUpperCase()) ?? []);
 }
 
-/** Returns the row count, or 0 if a row does not meet `condition`. */
+/**
+ * Returns the row count, or 0 if a row does not meet `condition`. Such a row fails the statement by an overflow, in
+ * every SQL mode and with any type of column. The row count cannot show a refusal: a trigger that sets a timestamp, or
+ * MariaDB's system versioning, makes a refused row count like a raised one.
+ */
 function* raise(table: string, marks: Mark[], condition: string, admissions?: string[]): Steps<number> {
   const update = `token = IF(${condition}, VALUES(token), token),
-    admissions = admissions + IF(${condition}, 1, ${OVERFLOW})`;
+    admissions = admissions + SIGN(~0 + IF(${condition}, 0, 1))`;
   try {
     return Number(yield upsert(table, marks, update, admissions));
   } catch (error) {
