@@ -93,7 +93,7 @@ func (m marks) check(s Sequencer) error {
 		return &InvalidError{issuerField, err.Error()}
 	}
 	if m.issuer != "" && s.Issuer != m.issuer {
-		return &ForeignTokenError{Presented: s.Issuer, Expected: m.issuer}
+		return m.refusal(s, &ForeignTokenError{Presented: s.Issuer, Expected: m.issuer})
 	}
 	return nil
 }

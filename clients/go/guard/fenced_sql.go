@@ -21,8 +21,8 @@ import (
 // With a [*sql.Tx], Fenced is [RaiseMark] followed by work, and the caller ends the transaction.
 // Use this to choose an isolation level. db may also embed one of these types, as those of sqlx do.
 //
-// Errors of work are returned unchanged. See also [ForeignTokenError], [ErrOldSnapshot],
-// [ErrMissingTable] and [ErrTransaction].
+// Errors of work are returned unchanged. See also [GroupError], [ForeignTokenError],
+// [ErrOldSnapshot], [ErrMissingTable] and [ErrTransaction].
 func Fenced(ctx context.Context, db DB, fence Fence, work func(tx *sql.Tx) error, options ...Option) error {
 	if isNil(db) {
 		return errNilDB

@@ -235,3 +235,37 @@ func TestErrorForTheMarkOfATestSaysHowToRecover(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheRefusalOfAGroupNamesItsResource(t *testing.T) {
+	const stale = "stale fencing token: presented 5, required at least 6"
+	db := recorder{rows: [][]driver.Value{{"prod", 6}, {"prod", 5}, {"prod", 6}}}
+	if err, ok := db.fenced(t, validToken, inPostgres).(*StaleError); !ok || err.Error() != stale {
+		t.Errorf("got %v", err)
+	}
+	var group *GroupError
+	err := db.fenced(t, Sequencers{validToken, {"prod", "s", 5}}, inPostgres)
+	if !errors.As(err, &group) || group.Resource != "s" || !errors.As(err, new(*StaleError)) || err.Error() != stale+" (resource s)" {
+		t.Errorf("got %v", err)
+	}
+	err = db.fenced(t, Sequencers{validToken, {"test", "s", 5}}, inPostgres, WithIssuer("prod"))
+	w := httptest.NewRecorder()
+	WriteError(w, httptest.NewRequest("PUT", "/", nil), err)
+	if !errors.As(err, &group) || group.Resource != "s" || w.Code != 403 || strings.Contains(w.Body.String(), "resource") {
+		t.Errorf("got %v, and the response %d %s", err, w.Code, w.Body)
+	}
+}
+
+func TestOverflowIsARefusalInTheWordsOfAnyDriver(t *testing.T) {
+	for _, text := range []string{"Error 1690 (22003): translated", "#1690: BIGINT UNSIGNED value is out of range in ..."} {
+		db := recorder{rows: [][]driver.Value{{"r", 1}, {"prod", 6}}, failures: map[string]error{"INSERT": errors.New(text)}}
+		tx, err := db.open(t).Begin()
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = marks{dialect: MySQL}.raiseLocked(context.Background(), sqlTransaction{tx}, []Sequencer{validToken})
+		if !errors.As(err, new(*StaleError)) {
+			t.Errorf("got %v", err)
+		}
+		_ = tx.Rollback()
+	}
+}

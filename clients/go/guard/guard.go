@@ -59,6 +59,20 @@ func (e *ForeignTokenError) Error() string {
 	return message
 }
 
+// GroupError names the refused resource of a [Fence] that has several. [errors.As] and [errors.Is]
+// find the reason through it.
+type GroupError struct {
+	// Resource is the name of the lock whose token was refused.
+	Resource string
+	// Err is a [*StaleError], a [*ForeignTokenError] or [ErrOldSnapshot].
+	Err error
+}
+
+func (e *GroupError) Error() string { return fmt.Sprintf("%v (resource %s)", e.Err, e.Resource) }
+
+// Unwrap returns the reason of the refusal.
+func (e *GroupError) Unwrap() error { return e.Err }
+
 // InvalidError reports a bad argument or header. Nothing was written.
 type InvalidError struct {
 	// Field names an argument, an option, a field of [Table], or a header.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -62,17 +63,11 @@ func (m marks) sql(format string) string {
 
 // raise raises all marks, and locks them until the transaction ends. After an error, some may be raised.
 func (m marks) raise(ctx context.Context, tx transaction) error {
-	batches, raise := m.batches(), m.upsert
-	if m.dialect == MySQL && m.isFirstStatement {
-		raise = m.raiseWithoutSnapshot
-	} else if m.dialect == MySQL {
-		if err := m.lockRows(ctx, tx, batches); err != nil {
-			return err
-		}
-		raise = m.raiseLocked
+	if m.dialect == MySQL {
+		return m.raiseInMySQL(ctx, tx)
 	}
-	for _, batch := range batches {
-		if err := raise(ctx, tx, batch); err != nil {
+	for _, batch := range m.batches() {
+		if err := m.upsert(ctx, tx, batch); err != nil {
 			return err
 		}
 	}
@@ -120,12 +115,20 @@ func (m marks) findRefusal(ctx context.Context, tx transaction, batch []Sequence
 		case err != nil:
 			return m.translate(err)
 		case issuer != s.Issuer:
-			return &ForeignTokenError{Presented: s.Issuer, Expected: issuer}
+			return m.refusal(s, &ForeignTokenError{Presented: s.Issuer, Expected: issuer})
 		case token > s.Token:
-			return &StaleError{Presented: s.Token, Required: token}
+			return m.refusal(s, &StaleError{Presented: s.Token, Required: token})
 		}
 	}
 	return nil
+}
+
+// refusal names the resource of a refused token, if the call has several.
+func (m marks) refusal(s Sequencer, reason error) error {
+	if !slices.ContainsFunc(m.sequencers, func(other Sequencer) bool { return other.Resource != s.Resource }) {
+		return reason
+	}
+	return &GroupError{Resource: s.Resource, Err: reason}
 }
 
 // The guard imports no driver, and only the drivers for PostgreSQL have a common method for the code of an error.
@@ -133,7 +136,8 @@ var (
 	refusedByTrigger = regexp.MustCompile(`fencepost: (stale fencing token|issuer change refused)`)
 	mysqlNoTable     = regexp.MustCompile(`\bError (1146|1049)\b`)
 	mysqlOldSnapshot = regexp.MustCompile(`\bError 1020\b`)
-	mysqlRefused     = regexp.MustCompile(`\bError 1690\b`) // See mysqlRefuse.
+	mysqlRefused     = regexp.MustCompile(`\bError 1690\b|BIGINT UNSIGNED value is out of range`) // See updateMarks.
+	mysqlNoIndex     = regexp.MustCompile(`\bError 1176\b`)
 	mysqlNoSavepoint = regexp.MustCompile(`\bError 1305\b`)
 )
 

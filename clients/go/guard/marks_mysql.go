@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 )
 
 // The statements for MySQL have hexadecimal literals instead of parameters, because the driver would
@@ -15,28 +16,50 @@ const (
 	mysqlAdmits = "issuer = VALUES(issuer) AND token <= VALUES(token)"
 	// The presented count of admissions comes from the transaction's snapshot.
 	mysqlAdmitsSnapshot = mysqlAdmits + " AND admissions = VALUES(admissions)"
-	// mysqlRefuse overflows in every SQL mode, which fails the statement. The row count alone proves nothing:
-	// a refused row also counts as changed if it has system versioning, or a trigger that sets a timestamp.
-	mysqlRefuse = "0 * (~0 + VALUES(token))"
 
 	// notInSnapshot is no row's count of admissions.
 	notInSnapshot = math.MaxInt64
+	// maxList is the most names in a list. MariaDB turns a longer one into a join, which may scan the table.
+	maxList = 999
 )
 
-// raiseWithoutSnapshot raises marks in a transaction that has read nothing yet.
-func (m marks) raiseWithoutSnapshot(ctx context.Context, tx transaction, batch []Sequencer) error {
-	// A new row is only inserted the first time, but a required fence notes a mark when it is updated.
-	for range 2 {
-		count, err := m.updateMarks(ctx, tx, batch, mysqlAdmits, nil)
-		if err != nil && !mysqlRefused.MatchString(err.Error()) {
+func (m marks) raiseInMySQL(ctx context.Context, tx transaction) error {
+	batches := m.batches()
+	if m.isFirstStatement && len(batches) == 1 {
+		if isRaised, err := m.raiseWithoutSnapshot(ctx, tx, batches[0]); err != nil {
 			return m.translate(err)
-		} else if err != nil {
-			return cmp.Or(m.findRefusal(ctx, tx, batch), m.translate(err))
-		} else if areUpdated(batch, count) {
+		} else if isRaised {
 			return nil
 		}
 	}
-	return m.translate(errUnchanged)
+	if err := m.lockRows(ctx, tx, batches); err != nil {
+		return err
+	}
+	for _, batch := range batches {
+		if err := m.raiseLocked(ctx, tx, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// raiseWithoutSnapshot tries to raise marks in a transaction that has run no statement yet. It does not find
+// the reason of a refusal.
+func (m marks) raiseWithoutSnapshot(ctx context.Context, tx transaction, batch []Sequencer) (bool, error) {
+	count, err := m.updateMarks(ctx, tx, batch, mysqlAdmits, nil)
+	if err == nil && !areUpdated(batch, count) {
+		// A new row was only inserted, but a required fence notes a mark when it is updated.
+		count, err = m.updateMarks(ctx, tx, batch, mysqlAdmits, nil)
+	}
+	if err == nil || !mysqlRefused.MatchString(err.Error()) {
+		return areUpdated(batch, count), err
+	}
+	if len(batch) == 1 {
+		return false, nil
+	}
+	// The failure has unlocked the new rows. Locking them after later ones could deadlock.
+	_, err = tx.exec(ctx, "ROLLBACK AND CHAIN")
+	return false, err
 }
 
 // lockRows locks the rows of all marks, and creates those that are missing. It comes before any
@@ -54,31 +77,31 @@ func (m marks) lockRows(ctx context.Context, tx transaction, batches [][]Sequenc
 // raiseLocked reads the counts of admissions from the transaction's snapshot, and raises the marks
 // if those counts are current.
 func (m marks) raiseLocked(ctx context.Context, tx transaction, batch []Sequencer) error {
-	seen, err := m.readAdmissions(ctx, tx, batch, "")
-	if err != nil {
-		return m.translate(err)
+	var count int64
+	seen, err := m.readAdmissions(ctx, tx, batch)
+	if err == nil {
+		count, err = m.updateMarks(ctx, tx, batch, mysqlAdmitsSnapshot, seen)
 	}
-	count, failure := m.updateMarks(ctx, tx, batch, mysqlAdmitsSnapshot, seen)
 	switch {
-	case failure == nil && areUpdated(batch, count):
+	case err == nil && areUpdated(batch, count):
 		return nil
-	case failure == nil:
+	case err == nil:
 		return m.translate(errUnchanged)
-	case !mysqlRefused.MatchString(failure.Error()):
-		return m.translate(failure)
-	}
-	current, err := m.readAdmissions(ctx, tx, batch, syntaxes[MySQL].lock)
-	if err != nil {
+	case !mysqlRefused.MatchString(err.Error()) && !mysqlNoIndex.MatchString(err.Error()):
 		return m.translate(err)
+	case len(batch) == 1:
+		return cmp.Or(m.findRefusal(ctx, tx, batch), m.refusal(batch[0], ErrOldSnapshot))
 	}
-	if old := slices.IndexFunc(batch, func(s Sequencer) bool { return seen[s.Resource] != current[s.Resource] }); old >= 0 {
-		return cmp.Or(m.findRefusal(ctx, tx, batch[:old+1]), ErrOldSnapshot)
+	// Halving finds the first refusal. Single marks also work without a primary key, and in any collation.
+	half := len(batch) / 2
+	if err := m.raiseLocked(ctx, tx, batch[:half]); err != nil {
+		return err
 	}
-	return cmp.Or(m.findRefusal(ctx, tx, batch), m.translate(failure))
+	return m.raiseLocked(ctx, tx, batch[half:])
 }
 
-// readAdmissions returns a count for each resource of the batch. Without a lock, it reads the snapshot.
-func (m marks) readAdmissions(ctx context.Context, tx transaction, batch []Sequencer, lock string) (map[string]int64, error) {
+// readAdmissions returns a count for each resource of the batch, from the transaction's snapshot.
+func (m marks) readAdmissions(ctx context.Context, tx transaction, batch []Sequencer) (map[string]int64, error) {
 	counts := map[string]int64{}
 	for _, s := range batch {
 		counts[s.Resource] = notInSnapshot
@@ -87,9 +110,13 @@ func (m marks) readAdmissions(ctx context.Context, tx transaction, batch []Seque
 	if len(batch) > 1 {
 		query += " FORCE INDEX (PRIMARY)" // At SERIALIZABLE, a scan would lock other marks.
 	}
-	resources := join(batch, ", ", func(s Sequencer) string { return fmt.Sprintf("X'%x'", s.Resource) })
+	var lists []string
+	for part := range slices.Chunk(batch, maxList) {
+		names := join(part, ", ", func(s Sequencer) string { return fmt.Sprintf("X'%x'", s.Resource) })
+		lists = append(lists, "resource IN ("+names+")")
+	}
 	// Only database/sql connects to MySQL.
-	rows, err := tx.(sqlTransaction).tx.QueryContext(ctx, query+" WHERE resource IN ("+resources+")"+lock)
+	rows, err := tx.(sqlTransaction).tx.QueryContext(ctx, query+" WHERE "+strings.Join(lists, " OR "))
 	if err != nil {
 		return nil, err
 	}
@@ -108,13 +135,16 @@ func (m marks) readAdmissions(ctx context.Context, tx transaction, batch []Seque
 	return counts, rows.Err()
 }
 
-// updateMarks fails with mysqlRefused, and changes nothing, unless each existing row meets the condition.
+// updateMarks changes nothing, and fails by an overflow in every SQL mode, unless each existing row meets the
+// condition. The row count alone proves nothing: a refused row also counts as changed if it has system
+// versioning, or a trigger that sets a timestamp.
+//
 // The count of admissions makes an equal token change the row too.
 func (m marks) updateMarks(ctx context.Context, tx transaction, batch []Sequencer, condition string, seen map[string]int64) (int64, error) {
 	rows := join(batch, ", ", func(s Sequencer) string {
 		return fmt.Sprintf("(X'%x', X'%x', %d, %d)", s.Resource, s.Issuer, s.Token, seen[s.Resource])
 	})
-	changes := fmt.Sprintf("token = IF(%[1]s, VALUES(token), token), admissions = admissions + IF(%[1]s, 1, %[2]s)", condition, mysqlRefuse)
+	changes := fmt.Sprintf("token = IF(%[1]s, VALUES(token), token), admissions = admissions + SIGN(~0 + IF(%[1]s, 0, 1))", condition)
 	return tx.exec(ctx, m.insertOrUpdate(rows, changes))
 }
 

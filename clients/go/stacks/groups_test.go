@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"fencepost.invalid/fencepost/guard"
 	"gorm.io/gorm"
@@ -151,23 +152,83 @@ func TestLargeGroupOfTheLongestNames(t *testing.T) {
 func TestOldSnapshotRanksAmongTheRefusalsOfAGroup(t *testing.T) {
 	for _, c := range []struct {
 		since, fence guard.Sequencers
-		want         string
+		want, at     string
 	}{
-		{group(0, 5), group(5, 5, 5), "snapshot"},
-		{group(0, 0, 0, 5), group(5, 0, 0, 5), "snapshot"},
-		{group(0, 5), group(5, 5, 4), "snapshot"},
-		{group(0, 5), group(4, 5, 5), "stale"},
-		{group(0, 6), group(5, 5, 5), "stale"},
-		{group(0, 5), group(5, 0, 5), "ok"},
+		{group(0, 5), group(5, 5, 5), "snapshot", "b"},
+		{group(0, 0, 0, 5), group(5, 0, 0, 5), "snapshot", "d"},
+		{group(0, 5), group(5, 5, 4), "snapshot", "b"},
+		{group(0, 5), group(4, 5, 5), "stale", "a"},
+		{group(0, 6), group(5, 5, 5), "stale", "b"},
+		{group(0, 5), group(5, 0, 5), "ok", ""},
 	} {
 		f := newFixture(t, "mysql")
 		f.expect(f.deposit(group(5, 5, 5)), "ok")
 		tx := must(f.db.BeginTx(f.ctx, nil))
 		f.expect(tx.QueryRow("SELECT balance FROM accounts").Scan(new(int64)), "ok")
 		f.expect(f.deposit(c.since), "ok")
-		f.expect(guard.RaiseMark(f.ctx, tx, c.fence), c.want)
+		err := guard.RaiseMark(f.ctx, tx, c.fence)
+		f.expect(err, c.want)
+		if named, ok := errors.AsType[*guard.GroupError](err); err != nil && (!ok || named.Resource != c.at) {
+			t.Errorf("got %v, want a refusal of %s", err, c.at)
+		}
 		_ = tx.Rollback()
 	}
+}
+
+func TestGroupWorksInTheTableOfAnORM(t *testing.T) {
+	for _, change := range []string{
+		"DROP PRIMARY KEY, ADD UNIQUE (resource)",
+		"MODIFY resource VARCHAR(160) COLLATE utf8mb4_general_ci, MODIFY admissions BIGINT UNSIGNED NOT NULL",
+	} {
+		eachForm(t, "mysql", "", func(f fixture, deposit depositFunc) {
+			f.exec("ALTER TABLE fencing_marks " + change)
+			f.expect(deposit(guard.Sequencer{Issuer: "prod", Resource: "A", Token: 5}), "ok")
+			f.expect(deposit(group(5, 6)), "ok")
+			f.expectRequired(deposit(group(5, 5)), 6)
+		})
+	}
+}
+
+func TestGroupLocksNoOtherMarkAtSerializable(t *testing.T) {
+	f := newFixture(t, "mysql")
+	fence := make(guard.Sequencers, 1001)
+	for i := range fence {
+		fence[i] = guard.Sequencer{Issuer: "prod", Resource: fmt.Sprint(i), Token: 5}
+	}
+	f.expect(f.deposit(fence), "ok")
+	tx := must(f.db.BeginTx(f.ctx, &sql.TxOptions{Isolation: sql.LevelSerializable}))
+	defer tx.Rollback()
+	f.expect(guard.RaiseMark(f.ctx, tx, fence[1:]), "ok")
+	f.expectNumber("SELECT token FROM fencing_marks WHERE resource = '0' FOR UPDATE NOWAIT", 5)
+}
+
+// awaitWaiters returns when this many transactions wait for a lock in MySQL.
+func (f fixture) awaitWaiters(want int) {
+	const query = "SELECT COUNT(*) FROM information_schema.innodb_trx JOIN information_schema.processlist" +
+		" ON id = trx_mysql_thread_id WHERE trx_state = 'LOCK WAIT' AND db = DATABASE()"
+	for count, deadline := 0, time.Now().Add(time.Minute); count < want; {
+		if time.Now().After(deadline) {
+			f.Fatalf("%d transactions wait, want %d", count, want)
+		}
+		time.Sleep(200 * time.Millisecond) // The server refreshes this table only after 100 ms without a read.
+		f.expect(f.db.QueryRow(query).Scan(&count), "ok")
+	}
+}
+
+func TestRefusedGroupWithANewMarkCausesNoDeadlock(t *testing.T) {
+	f := newFixture(t, "mysql")
+	f.expect(f.deposit(group(0, 5)), "ok")
+	holder := must(f.db.BeginTx(f.ctx, nil))
+	defer holder.Rollback()
+	f.expect(guard.RaiseMark(f.ctx, holder, group(0, 6)), "ok")
+	late, valid := make(chan error, 1), make(chan error, 1)
+	go func() { late <- f.deposit(group(5, 5)) }()
+	f.awaitWaiters(1)
+	go func() { valid <- f.deposit(group(7, 7)) }()
+	f.awaitWaiters(2)
+	f.expect(holder.Commit(), "ok")
+	f.expect(<-valid, "ok")
+	f.expect(<-late, "stale")
 }
 
 // A wrappedPool could run statements when it begins a transaction.
