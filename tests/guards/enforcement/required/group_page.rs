@@ -34,6 +34,8 @@ async fn the_statement_for_postgres_admits_all_or_fails() {
         ];
         session.fails_with(&postgres_statement(&group), error).await;
     }
+    let empty = postgres_statement(&[]);
+    session.fails_with(&empty, "fencepost: ").await;
     let marks = "SELECT token FROM fencing_marks ORDER BY resource";
     assert_eq!(session.rows(marks).await, [&large.to_string(), "7"]);
 }

@@ -60,7 +60,7 @@ fn limit(stack: Stack, dialect: Dialect, form: Form) -> u64 {
         (_, "drizzle") => [1, 6, 4],
         (_, "mysql2") => [1, 4, 4],
         (_, "spring") => [5, 5, 5],
-        (_, "dbapi") => [6, 7, 5],
+        (_, "dbapi") => [5, 5, 4],
         _ => [3, 3, 3],
     };
     match form {
