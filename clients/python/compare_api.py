@@ -16,11 +16,20 @@ def is_default_ttl(breakage: griffe.Breakage) -> bool:
     return (before.name, before.default, after.default) == ("ttl", "30", "None")
 
 
+def is_indirect_base(breakage: griffe.Breakage) -> bool:
+    """Griffe compares only direct bases, but a class may inherit through a new one."""
+    if breakage.kind is not griffe.BreakageKind.CLASS_REMOVED_BASE:
+        return False
+    ancestors = {ancestor.path for ancestor in breakage.obj.mro()}
+    return all(base.canonical_path in ancestors for base in breakage.old_value)
+
+
 old, new = (
     griffe.load("fencepost", search_paths=[path], allow_inspection=False, resolve_aliases=True)
     for path in sys.argv[1:]
 )
-breakages = [each for each in griffe.find_breaking_changes(old, new) if not is_default_ttl(each)]
+changes = griffe.find_breaking_changes(old, new)
+breakages = [each for each in changes if not (is_default_ttl(each) or is_indirect_base(each))]
 for breakage in breakages:
     print(breakage.explain())
 sys.exit(bool(breakages))
