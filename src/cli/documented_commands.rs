@@ -37,8 +37,9 @@ fn commands(page: &str) -> Vec<String> {
 
 /// Shell variables in the documentation, with a sample value. Other variables stay as they are, and fail
 /// where a number or a duration is expected.
-const VARIABLES: [(&str, &str); 3] = [
+const VARIABLES: [(&str, &str); 4] = [
     ("$TOKEN", "65547"),
+    ("$LAST", "65547"),
     ("$node", "node-2"),
     ("$(date -d tomorrow +%s)", "1800000000"),
 ];
