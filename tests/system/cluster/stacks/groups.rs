@@ -171,7 +171,8 @@ pub(super) async fn old_snapshot(app: &mut Application, database: &Database) {
     let group = numbered("old snapshot", 3, 5);
     // The first time, the snapshot lacks the mark.
     for _ in 0..2 {
-        app.all(&["begin"]).await;
+        // A rollback empties the cache of an ORM, so that the read reaches the database.
+        app.all(&["begin", "fail", "begin"]).await;
         let late = Write::new(app.read().await + 1);
         database.deposit(&group[1]).await;
         app.refuses(&with_group("raise", &group), "snapshot").await;
