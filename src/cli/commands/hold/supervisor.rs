@@ -35,13 +35,14 @@ pub(super) struct LeaseTimes {
 }
 
 impl LeaseTimes {
-    /// An outage can begin just before a renewal, which is due after a third of the TTL.
-    fn advice(self) -> String {
+    /// The advice stays on the line of the reason, because schedulers may show only the last line.
+    fn with_advice(self, reason: impl Display) -> String {
         let ttl = duration::human(self.ttl);
+        // An outage can begin just before a renewal, which is due after a third of the TTL.
         let outage = duration::human((self.ttl * 2 / 3).saturating_sub(self.grace));
         format!(
-            "With a TTL of {ttl}, an outage or a pause of {outage} can end the command. A longer --ttl outlasts it, but \
-             also blocks the lock for longer after a crash."
+            "{reason}. With a TTL of {ttl}, an outage or a pause of {outage} can end the command. A longer --ttl \
+             outlasts it, but also blocks the lock for longer after a crash."
         )
     }
 }
@@ -213,7 +214,7 @@ impl<'a> Supervisor<'a> {
                 lost = &mut lost => {
                     self.processes.kill().await;
                     return Ok(CommandEnd::Killed(match lost.reason() {
-                        LossReason::NotRenewed => killed(lost).hint(self.times.advice()),
+                        LossReason::NotRenewed => killed(self.times.with_advice(lost)),
                         _ => killed(lost),
                     }));
                 }
@@ -230,7 +231,7 @@ impl<'a> Supervisor<'a> {
                     return Ok(match termination_reason {
                         _ if is_near_maximum => CommandEnd::Terminated(terminated(self.maximum.reason(&locks.names()))),
                         Some(reason) if is_terminating || !status.success() => {
-                            CommandEnd::Terminated(terminated(reason).hint(self.times.advice()))
+                            CommandEnd::Terminated(terminated(self.times.with_advice(reason)))
                         }
                         _ => CommandEnd::Exited(status),
                     });
