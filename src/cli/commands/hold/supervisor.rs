@@ -51,19 +51,10 @@ impl LeaseTimes {
 enum CommandEnd {
     /// It exited, or a signal of another process ended it.
     Exited(ExitStatus),
-    /// It was terminated, because a lease could not be renewed or the maximum was near.
-    Terminated(Failure),
-    /// It was killed, because the lease was lost.
-    Killed(Failure),
-}
-
-fn terminated(reason: impl Display) -> Failure {
-    let message = format!("the command was terminated, because {reason}");
-    Failure::new(LEASE_LOST, message)
-}
-
-fn killed(reason: impl Display) -> Failure {
-    Failure::new(LEASE_LOST, format!("the command was killed: {reason}"))
+    /// It was terminated, because a lease could not be renewed or the maximum was near, as this text explains.
+    Terminated(String),
+    /// It was killed, because the lease was lost for this reason.
+    Killed(String),
 }
 
 /// Runs the command and returns its result.
@@ -100,7 +91,14 @@ pub(super) async fn run(
     }
     Ok(match end {
         Ok(CommandEnd::Exited(status)) => exit_status(status),
-        Ok(CommandEnd::Terminated(failure) | CommandEnd::Killed(failure)) => Err(failure),
+        Ok(CommandEnd::Terminated(reason)) => Err(Failure::new(
+            LEASE_LOST,
+            format_args!("the command was terminated, because {reason}"),
+        )),
+        Ok(CommandEnd::Killed(reason)) => Err(Failure::new(
+            LEASE_LOST,
+            format_args!("the command was killed: {reason}"),
+        )),
         Err(error) => Err(cannot_run(&error)),
     })
 }
@@ -214,13 +212,13 @@ impl<'a> Supervisor<'a> {
                 lost = &mut lost => {
                     self.processes.kill().await;
                     return Ok(CommandEnd::Killed(match lost.reason() {
-                        LossReason::NotRenewed => killed(self.times.with_advice(lost)),
-                        _ => killed(lost),
+                        LossReason::NotRenewed => self.times.with_advice(lost),
+                        _ => lost.to_string(),
                     }));
                 }
                 end = &mut self.grant_end => {
                     self.processes.kill().await;
-                    return Ok(CommandEnd::Killed(killed(end)));
+                    return Ok(CommandEnd::Killed(end.to_string()));
                 }
                 ended = self.processes.wait() => {
                     let status = ended?;
@@ -229,9 +227,9 @@ impl<'a> Supervisor<'a> {
                         return Ok(self.kill_at_maximum().await);
                     }
                     return Ok(match termination_reason {
-                        _ if is_near_maximum => CommandEnd::Terminated(terminated(self.maximum.reason(&locks.names()))),
+                        _ if is_near_maximum => CommandEnd::Terminated(self.maximum.reason(&locks.names())),
                         Some(reason) if is_terminating || !status.success() => {
-                            CommandEnd::Terminated(terminated(self.times.with_advice(reason)))
+                            CommandEnd::Terminated(self.times.with_advice(reason))
                         }
                         _ => CommandEnd::Exited(status),
                     });
@@ -292,7 +290,7 @@ impl<'a> Supervisor<'a> {
 
     async fn kill_at_maximum(&mut self) -> CommandEnd {
         self.processes.kill().await;
-        CommandEnd::Killed(killed(self.maximum.reason(&self.locks.names())))
+        CommandEnd::Killed(self.maximum.reason(&self.locks.names()))
     }
 
     /// Asks the command to end, because the lease of `lock` runs out. Returns the reason, for the last message.
