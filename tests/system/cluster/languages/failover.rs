@@ -127,7 +127,7 @@ async fn a_failover_gives_no_notice(fixture: &mut Fixture, fault: Fault) {
         repair(fixture, fault).await;
         match notices {
             0 => Ok(()),
-            _ => Err("the holder was told to stop".into()),
+            _ => Err("the failover caused a notice".into()),
         }
     })
     .await;
