@@ -11,6 +11,7 @@ import sys
 
 import uvicorn
 from fastapi import FastAPI, HTTPException, Request, Response
+from psycopg import AsyncConnection
 from psycopg_pool import AsyncConnectionPool
 from starlette.types import Scope
 
@@ -56,8 +57,15 @@ async def read(resource: str) -> Response:
     return Response(row[0], media_type="application/octet-stream")
 
 
+async def set_idle_timeout(db: AsyncConnection) -> None:
+    """Lets PostgreSQL end the transaction of a frozen holder, which would block the next one."""
+    await db.execute("SET idle_in_transaction_session_timeout = '30s'")
+    await db.commit()
+
+
 async def main(database_url: str, port: int) -> None:
-    async with AsyncConnectionPool(database_url, open=False) as app.state.pool:
+    pool = AsyncConnectionPool(database_url, configure=set_idle_timeout, open=False)
+    async with pool as app.state.pool:
         async with app.state.pool.connection() as db:
             await db.execute(CREATE)
         listener = socket.create_server(("127.0.0.1", port))

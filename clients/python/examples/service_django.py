@@ -24,6 +24,8 @@ from fencepost.guard.django import fenced
 
 url = os.environ.get("DATABASE_URL") or sys.exit("Set DATABASE_URL to a PostgreSQL database.")
 options = conninfo_to_dict(url)
+# Lets PostgreSQL end the transaction of a frozen holder, which would block the next one.
+options["options"] = f"-c idle_in_transaction_session_timeout=30s {options.get('options', '')}"
 settings.configure(
     ALLOWED_HOSTS=["127.0.0.1", "localhost"],
     ROOT_URLCONF=__name__,

@@ -20,8 +20,15 @@ INSERT INTO wsgi_values VALUES (%s, %s) ON CONFLICT (resource) DO UPDATE SET val
 """
 SELECT = "SELECT value FROM wsgi_values WHERE resource = %s"
 
+
+def set_idle_timeout(db):
+    """Lets PostgreSQL end the transaction of a frozen holder, which would block the next one."""
+    db.execute("SET idle_in_transaction_session_timeout = '30s'")
+    db.commit()
+
+
 url = os.environ.get("DATABASE_URL") or sys.exit("Set DATABASE_URL to a PostgreSQL database.")
-pool = ConnectionPool(url, open=False)
+pool = ConnectionPool(url, configure=set_idle_timeout, open=False)
 
 
 def resource_of(environ):

@@ -10,7 +10,8 @@ import { fencing } from "fencepost/guard/fastify";
 import { fenced } from "fencepost/guard/pg";
 import { Pool } from "pg";
 
-const pool = new Pool({ connectionString: process.env.DATABASE_URL });
+// Lets PostgreSQL end the transaction of a frozen holder, which would block the next one.
+const pool = new Pool({ connectionString: process.env.DATABASE_URL, idle_in_transaction_session_timeout: 30_000 });
 pool.on("error", (error) => console.error(`lost an idle database connection: ${error.message}`));
 
 const app = Fastify({ logger: { level: "error", stream: process.stderr } });
