@@ -359,6 +359,25 @@ test("no word is cut off, and names wrap at their slashes", async (t) => {
   }
 });
 
+test("a long holder gets the room that short resources leave, and is never cut off", async (t) => {
+  const cluster = await startCluster(t);
+  await acquire(cluster, "jobs/backup", "postgres@ip-10-0-0-12:4711:0123456789");
+  const page = await open(t, (await cluster.ui()).url);
+  await lists(page, ["jobs/backup"]);
+  const holder = page.locator(".locks td:nth-child(2)").first();
+  const isCut = () => holder.evaluate((cell) => cell.scrollWidth > cell.clientWidth);
+  assert.equal(await isCut(), false);
+  const { height } = (await holder.locator(".name > span").boundingBox()) ?? assert.fail();
+  assert(height < 24, `${height} pixels are more than one line`);
+  await screenshot(page, "long-holder");
+
+  const long = "w".repeat(160);
+  await acquire(cluster, long, "worker");
+  await lists(page, ["jobs/backup", long]);
+  assert.equal(await isCut(), false);
+  await screenshot(page, "long-holder-and-resource");
+});
+
 test("an operator sees the usage of all callers, and another caller its own", async (t) => {
   const cluster = await startCluster(t, "hold = ['jobs/']\nmax_grants = 5\nmax_ttl = '10m'");
   const app = ["--cert", "app.pem", "--key", "app-key.pem"];

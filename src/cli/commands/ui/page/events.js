@@ -38,7 +38,7 @@ function eventTable({ events, ends_with_gap }, view) {
       ["Time", "time"],
       ["Event", "event"],
       ["Resource", ""],
-      ["Holder", "holder optional"],
+      ["Holder", "optional"],
     ],
     [ends_with_gap && gapRow("newest"), ...events.flatMap((event) => eventRows(event, view))],
   );
