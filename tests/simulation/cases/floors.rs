@@ -1,5 +1,5 @@
 //! Each leader raises the token floor to the clock before its first grant, unless the clocks differ. It raises the floor again
-//! if the clocks of a majority jump forward.
+//! if the clocks of a majority, its own included, jump forward. It follows no clock beyond the reach of `raise-floor`.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,16 +7,37 @@ use tokio::{join, time::sleep};
 
 use super::{LONG, acquire, check, ms, operator::assert_refused, patient, quiet};
 use crate::{
-    control::Condition::{Delayed, WrongClock},
+    control::{
+        Condition::{Delayed, WrongClock},
+        Host, Imposed,
+    },
+    log,
     scenario::Scenario,
     script::{Script, expect},
 };
 
 const HOUR: i32 = 3_600;
+const YEAR: i32 = 365 * 24 * HOUR;
+
+/// How far a clock jumps if its time server gives it the next era of NTP.
+const ERA_YEARS: usize = 136;
 
 /// The time of the wall clock that a token stands for.
 fn time_of(token: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_micros(token)
+}
+
+/// The shifts of a host add up, so the clocks can move further than one `WrongClock` allows.
+fn advance_clocks(script: &Script, hosts: &[Host], years: usize) -> Imposed {
+    let one_year = Vec::from_iter(hosts.iter().map(|host| WrongClock(*host, YEAR)));
+    script.control.impose(one_year.repeat(years))
+}
+
+async fn assert_grants_without_a_jump(script: &Script, leader: Host, resource: &str) {
+    let node = script.node(leader);
+    let token = node.try_grant(resource, 600_000).await.unwrap();
+    let limit = SystemTime::now() + ms(60_000);
+    assert!(time_of(token) < limit, "{token} at {limit:?}");
 }
 
 #[test]
@@ -114,17 +135,122 @@ fn tokens_follow_a_jump_of_all_clocks_within_the_term() {
     });
 }
 
+/// The clocks of reverted machines are corrected in any order. Those of the last machines may stay behind.
+async fn correct_in_turn(script: &Script, leader: Host, [first, last]: [&[Host]; 2]) {
+    let correct = |hosts: &[Host]| {
+        let clocks = hosts.iter().map(|host| WrongClock(*host, HOUR));
+        script.control.impose(clocks)
+    };
+    let _first = correct(first);
+    sleep(ms(5_000)).await;
+    assert_grants_without_a_jump(script, leader, "before").await;
+    let _last = correct(last);
+    let corrected = SystemTime::now() + Duration::from_secs(3_599);
+    sleep(ms(1_200)).await;
+    let token = script.node(leader).try_grant("r", 1_000).await.unwrap();
+    assert!(time_of(token) > corrected, "{token} at {corrected:?}");
+}
+
 #[test]
-fn tokens_follow_a_majority_whose_clocks_jump_in_turn_without_the_leader() {
+fn tokens_follow_a_jump_of_the_followers_only_when_the_leader_confirms_it() {
     check(quiet, |mut script| async move {
         let [leader, one, other] = script.start().await;
-        let _first = script.control.impose([WrongClock(one, HOUR)]);
+        correct_in_turn(&script, leader, [&[one, other], &[leader]]).await;
+        assert!(log::contains("clock differs from those of a majority"));
+    });
+}
+
+#[test]
+fn tokens_follow_a_jump_of_the_leader_only_when_a_follower_confirms_it() {
+    check(quiet, |mut script| async move {
+        let [leader, one, _] = script.start().await;
+        correct_in_turn(&script, leader, [&[leader], &[one]]).await;
+    });
+}
+
+#[test]
+fn a_glitch_of_the_followers_leaves_the_tokens_at_the_clock() {
+    check(quiet, |mut script| async move {
+        let [leader, one, other] = script.start().await;
+        for years in [1, ERA_YEARS] {
+            let glitch = advance_clocks(&script, &[one, other], years);
+            sleep(ms(5_000)).await;
+            drop(glitch);
+            sleep(ms(2_000)).await;
+            assert_grants_without_a_jump(&script, leader, &format!("after-{years}")).await;
+        }
+    });
+}
+
+#[test]
+fn clocks_in_the_next_era_move_no_tokens_and_stop_no_grants() {
+    check(quiet, |mut script| async move {
+        let hosts @ [old, new, _] = script.start().await;
+        let wrong = advance_clocks(&script, &hosts, ERA_YEARS);
         sleep(ms(5_000)).await;
-        let _second = script.control.impose([WrongClock(other, HOUR)]);
-        let corrected = SystemTime::now() + Duration::from_secs(3_599);
+        assert!(log::contains("shows a year after 2124"));
+        assert_grants_without_a_jump(&script, old, "same-term").await;
+        script.node(old).transfer_leader(new.into()).await.unwrap();
+        assert_grants_without_a_jump(&script, new, "next-term").await;
+
+        drop(wrong);
+        let corrected = SystemTime::now();
         sleep(ms(1_200)).await;
-        let token = script.node(leader).try_grant("r", 1_000).await.unwrap();
+        let token = script.node(new).try_grant("r", 1_000).await.unwrap();
         assert!(time_of(token) > corrected, "{token} at {corrected:?}");
+    });
+}
+
+#[test]
+fn a_single_node_in_the_next_era_grants_at_its_floor_also_after_a_restart() {
+    let single = |seed| Scenario {
+        nodes: 1,
+        ..quiet(seed)
+    };
+    check(single, |mut script| async move {
+        script.wait_for_cluster().await;
+        script.grant().await;
+        let _wrong = advance_clocks(&script, &[1], ERA_YEARS);
+        sleep(ms(5_000)).await;
+        assert_grants_without_a_jump(&script, 1, "same-term").await;
+        script.restart(1).await;
+        script.grant().await;
+        assert_grants_without_a_jump(&script, 1, "restarted").await;
+    });
+}
+
+#[test]
+fn a_new_cluster_in_the_next_era_grants_only_when_its_clocks_are_corrected() {
+    check(quiet, |mut script| async move {
+        let wrong = advance_clocks(&script, &[1, 2, 3], ERA_YEARS);
+        script.wait_for_cluster().await;
+        let leader = script.control.leader().unwrap();
+        assert_refused(
+            script.acquire_once(leader, ms(2_000)).await,
+            "shows a year after 2124",
+        );
+        drop(wrong);
+        script.grant().await;
+        assert_grants_without_a_jump(&script, leader, "r").await;
+    });
+}
+
+/// `raise-floor` compares its number only with the clock, so a new cluster would accept it too.
+#[test]
+fn several_jumps_leave_the_tokens_within_the_reach_of_raise_floor() {
+    check(quiet, |mut script| async move {
+        let hosts = script.start().await;
+        let mut jumps = Vec::new();
+        for years in [60, 37, 4, 35] {
+            jumps.push(advance_clocks(&script, &hosts, years));
+            sleep(ms(2_000)).await;
+        }
+        drop(jumps);
+        let token = script.node(hosts[0]).try_grant("r", 1_000).await.unwrap();
+        let followed = SystemTime::now() + Duration::from_hours(96 * 365 * 24);
+        assert!(time_of(token) > followed, "{token} at {followed:?}");
+        let operator = &script.nemesis.operator;
+        operator.raise_floor_beyond_clock(token).await.unwrap();
     });
 }
 

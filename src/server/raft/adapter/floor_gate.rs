@@ -16,7 +16,7 @@ pub(in crate::raft) struct FloorState {
     pub(in crate::raft) term: u64,
     /// Why the first leader of a new cluster issues no tokens.
     pub(in crate::raft) obstacle: Option<String>,
-    /// Whether this leader's clock differs from those of a majority.
+    /// Whether this leader's clock differs from those of a majority, or is too far in the future for the tokens to follow.
     pub(super) is_clock_wrong: bool,
 }
 

@@ -11,6 +11,9 @@
 //! after the snapshot. The only sign is that the clocks jump forward when they are corrected. So the leader raises the floor
 //! again after a jump of a majority. It does not raise the floor periodically, which would write to the log of an idle cluster.
 //!
+//! The floor never falls, so a wrong jump cannot be undone, and it looks like a correction. The leader therefore follows no jump
+//! that its own clock does not confirm, and no clock beyond [`CLOCK_MAX_US`]. It reports these, and grants at the present floor.
+//!
 //! If all clocks were once ahead, the tokens stay ahead, and a new cluster would start below them. The leader warns of that.
 
 use std::{
@@ -18,7 +21,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fencepost_core::limits::FLOOR_MAX;
 use fencepost_issuer::{Command, RaiseFloor};
 use openraft::{
     async_runtime::watch::WatchReceiver,
@@ -45,6 +47,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The clocks have jumped if they advance by more than this between two comparisons. A pause of the leader counts too, because
 /// a hypervisor may also advance the monotonic clock after a revert.
 const STEP_MAX: Duration = Duration::from_secs(3);
+
+/// The start of the year 2125. The leader raises the floor to no later clock, so `raise-floor`, which reaches 100 years ahead,
+/// can restore the order of the tokens after a loss of all disks.
+///
+/// The limit is a date, because a leader has no other time to trust: its clock may have been wrong since its start, and the
+/// tokens may have followed earlier jumps.
+const CLOCK_MAX_US: u64 = 4_891_363_200_000_000;
 
 /// How long the leader waits for the commit of the floor before it compares the clocks again.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -127,8 +136,10 @@ impl FloorTask {
             let has_waited =
                 local.now() >= wait_until && (is_raised || clocks.has_majority_reported());
             let is_first = self.is_new_cluster();
+            let is_plausible = clocks.latest_agreeing_us() < CLOCK_MAX_US;
             // A new cluster begins with correct clocks on all nodes: this is the best time to find a wrong one.
             let agrees = clocks.has_majority()
+                && is_plausible
                 && (!is_first || clocks.is_complete() || has_waited)
                 && !(is_first && clocks.has_differences());
             if agrees {
@@ -138,13 +149,16 @@ impl FloorTask {
                 }
                 self.warn_if_ahead(&mut next_warning);
             } else if has_waited {
-                self.report_disagreement(&clocks, is_first);
+                match is_plausible {
+                    true => self.report_disagreement(&clocks, is_first),
+                    false => self.report_implausible_clock(is_first),
+                }
                 if !is_first {
                     floor.open(term);
                 }
             }
             if floor.term() == term {
-                self.follow_majority(term, &clocks, compared_at, &mut majority_time)
+                self.follow_majority(term, &clocks, agrees, compared_at, &mut majority_time)
                     .await;
             }
             let is_settled = has_waited && (is_raised || !agrees);
@@ -196,6 +210,22 @@ impl FloorTask {
         }
     }
 
+    fn report_implausible_clock(&self, is_first: bool) {
+        let obstacle = is_first.then(|| {
+            format!(
+                "this new cluster issues no tokens while the clock of node {} shows a year after 2124. Synchronize the \
+                 clocks of all nodes",
+                self.local.node_id()
+            )
+        });
+        if self.gate.set_clock(true, obstacle) {
+            tracing::error!(
+                "this leader's clock shows a year after 2124, so the tokens do not follow it, and a new cluster issues none: \
+                 synchronize the clocks"
+            );
+        }
+    }
+
     /// Compares this leader's clock with what the other voters have reported recently.
     fn compare_clocks(&self) -> ClockComparison {
         let metrics = self.raft.metrics();
@@ -233,12 +263,14 @@ impl FloorTask {
         true
     }
 
-    /// Raises the floor again if the clocks of a majority have jumped since they showed `last`, a time since 1970. It
-    /// updates `last` only after the commit, so the next comparison repeats a raise that has failed.
+    /// Raises the floor again if the clocks of a majority have jumped since they showed `last`, a time since 1970, and if
+    /// this leader `agrees` with them. After a jump, it updates `last` only after the commit. So a later comparison repeats a
+    /// raise that has failed, and still sees the jump if this leader's clock is the last to be corrected.
     async fn follow_majority(
         &self,
         term: u64,
         clocks: &ClockComparison,
+        agrees: bool,
         compared_at: tokio::time::Instant,
         last: &mut Option<Duration>,
     ) {
@@ -251,7 +283,7 @@ impl FloorTask {
         let now = Duration::from_micros(majority.earliest_us);
         let step = now.saturating_sub(*last);
         if step > STEP_MAX {
-            if self.raise(term, majority.latest_us).await != RaiseOutcome::Committed {
+            if !agrees || self.raise(term, majority.latest_us).await != RaiseOutcome::Committed {
                 return;
             }
             tracing::warn!(
@@ -266,8 +298,7 @@ impl FloorTask {
         *last = now + (self.local.now() - compared_at).min(COMMIT_TIMEOUT);
     }
 
-    async fn raise(&self, term: u64, clock_us: u64) -> RaiseOutcome {
-        let above = clock_us.min(FLOOR_MAX);
+    async fn raise(&self, term: u64, above: u64) -> RaiseOutcome {
         let command = Command::RaiseFloor(RaiseFloor {
             above,
             stamped_at_us: above,

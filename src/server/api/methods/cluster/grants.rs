@@ -114,6 +114,7 @@ impl Method for RaiseFloor {
 const FLOOR_AHEAD_MAX: Duration = Duration::from_hours(24);
 
 /// The same with `beyond_clock`. It still refuses a token with a digit too many, and keeps tokens below 2^53.
+/// It must reach the latest clock that a leader follows, `CLOCK_MAX_US` in `raft::proposals::token_floor`.
 const FLOOR_BEYOND_CLOCK_MAX: Duration = Duration::from_hours(36_525 * 24);
 
 /// The highest numbers above which an operator can raise the floor.
