@@ -148,6 +148,24 @@ async fn a_running_cluster_fails_over_to_a_wrong_clock_and_keeps_its_floor() {
 }
 
 #[tokio::test]
+async fn a_leader_reports_a_jump_that_it_refuses_until_the_clocks_are_corrected() {
+    let cluster = Cluster::of(1).await;
+    let before = token(&cluster.propose(&acquire("a", "a")).await);
+    let leader = cluster.leader().await;
+    // The next era of NTP begins 136 years later.
+    leader.setup.clock_ahead_s.store(1 << 32, Ordering::Relaxed);
+    wait_until("the leader reports its clock", || {
+        leader.raft.is_clock_wrong()
+    })
+    .await;
+    assert_eq!(leader.raft.why_no_part(), None);
+    let after = token(&cluster.propose(&acquire("b", "a")).await);
+    assert!(after > before && after.value().get() < wall_clock_us() + 60_000_000);
+    leader.setup.clock_ahead_s.store(0, Ordering::Relaxed);
+    wait_until("the report ends", || !leader.raft.is_clock_wrong()).await;
+}
+
+#[tokio::test]
 async fn a_cluster_that_lost_all_disks_continues_with_higher_tokens() {
     let mut cluster = Cluster::of(3).await;
     let mut last = 0;
