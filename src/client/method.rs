@@ -42,6 +42,8 @@ pub(crate) trait Method {
     const IS_URGENT: bool = false;
     /// A response shows that the node reaches a leader that works.
     const NEEDS_LEADER: bool = true;
+    /// The call is for operators, so a [majority of the endpoints](super::discovery) does not end its wait for the others.
+    const IS_ADMINISTRATIVE: bool = false;
 
     /// Sends `request` to `address` once, and waits for the response for at most `limit`.
     fn send(
@@ -148,7 +150,7 @@ impl Method for ResumeTicket {
 
 /// Methods with their own RPC: those for operators, and those for guards, which hold no lease.
 macro_rules! calls {
-    ($client:ident, optional = $optional:literal, needs_leader = $needs_leader:literal: $($name:ident = $call:ident($request:ident) -> $response:ident, $policy:ident;)*) => {$(
+    ($client:ident, optional = $optional:literal, needs_leader = $needs_leader:literal, administrative = $administrative:literal: $($name:ident = $call:ident($request:ident) -> $response:ident, $policy:ident;)*) => {$(
         pub(crate) struct $name;
 
         impl Method for $name {
@@ -158,6 +160,7 @@ macro_rules! calls {
             const RETRY_POLICY: RetryPolicy = RetryPolicy::$policy;
             const IS_OPTIONAL: bool = $optional;
             const NEEDS_LEADER: bool = $needs_leader;
+            const IS_ADMINISTRATIVE: bool = $administrative;
 
             async fn send(
                 connections: &Connections,
@@ -183,13 +186,13 @@ macro_rules! calls {
 }
 
 calls! {
-    ClusterClient, optional = false, needs_leader = false:
+    ClusterClient, optional = false, needs_leader = false, administrative = true:
     ShowStatus = status(StatusRequest) -> StatusResponse, ReadOnly;
     WhoAmI = who_am_i(WhoAmIRequest) -> WhoAmIResponse, ReadOnly;
 }
 
 calls! {
-    ClusterClient, optional = false, needs_leader = true:
+    ClusterClient, optional = false, needs_leader = true, administrative = true:
     Revoke = revoke(RevokeRequest) -> RevokeResponse, Idempotent;
     RaiseFloor = raise_floor(RaiseFloorRequest) -> RaiseFloorResponse, Idempotent;
     AddNode = add_node(AddNodeRequest) -> AddNodeResponse, Never;
@@ -202,13 +205,13 @@ calls! {
 
 // Both are safe to repeat, but the leader may first wait for a silent node, for longer than an attempt takes.
 calls! {
-    MembershipClient, optional = false, needs_leader = true:
+    MembershipClient, optional = false, needs_leader = true, administrative = true:
     UpdateNode = update_node(UpdateNodeRequest) -> UpdateNodeResponse, Never;
     ReplaceNode = replace_node(ReplaceNodeRequest) -> ReplaceNodeResponse, Never;
 }
 
 calls! {
-    GuardClient, optional = false, needs_leader = true:
+    GuardClient, optional = false, needs_leader = true, administrative = false:
     Admit = admit(AdmitRequest) -> AdmitResponse, Idempotent;
     // If each token passes once, a second attempt would be refused because of the first.
     AdmitOnce = admit(AdmitRequest) -> AdmitResponse, Never;
@@ -217,7 +220,7 @@ calls! {
 }
 
 calls! {
-    LocksClient, optional = true, needs_leader = true:
+    LocksClient, optional = true, needs_leader = true, administrative = false:
     Describe = describe(DescribeRequest) -> DescribeResponse, ReadOnly;
     ListLocks = list_locks(ListLocksRequest) -> ListLocksResponse, ReadOnly;
     ListContended = list_contended(ListContendedRequest) -> ListContendedResponse, ReadOnly;
@@ -225,6 +228,6 @@ calls! {
 }
 
 calls! {
-    CallersClient, optional = true, needs_leader = true:
+    CallersClient, optional = true, needs_leader = true, administrative = true:
     ListCallers = list_callers(ListCallersRequest) -> ListCallersResponse, ReadOnly;
 }

@@ -34,6 +34,7 @@ impl Shared {
         now: BootInstant,
     ) -> Result<(), AttemptError> {
         let mut view = self.view();
+        let is_pinned = self.options.cluster.is_some() || view.is_pinned_by_majority(sent);
         let ClusterView {
             router,
             cluster,
@@ -90,7 +91,7 @@ impl Shared {
             HeaderError::OtherCluster(_) if router.distrust(&address) => {
                 other_cluster(NextStep::TryNextNode)
             }
-            HeaderError::OtherCluster(other) if self.options.cluster.is_none() => {
+            HeaderError::OtherCluster(other) if !is_pinned => {
                 // The next step of the call finds out whether it has replaced the known cluster.
                 if conflict.is_none() {
                     *conflict = Some(ClusterConflict::Suspected(other));

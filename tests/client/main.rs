@@ -10,6 +10,7 @@ mod deadlines;
 mod discovery;
 mod effects;
 mod hold;
+mod majority;
 mod members;
 mod one_effect;
 mod pipeline;
