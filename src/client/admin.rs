@@ -1,5 +1,7 @@
 //! Administration: node status, revocation, the token floor, and cluster membership.
 
+use std::mem::take;
+
 use fencepost_core::resource::{ResourceName, RevokeReason};
 use fencepost_core::token::TokenValue;
 use fencepost_proto::v1::{self, replace_node_response, revoke_response};
@@ -23,6 +25,27 @@ pub enum ReplaceOutcome {
     Started(u64),
     /// Nothing was done yet: repeat the call. The text says what the leader waits for.
     WaitingFor(String),
+}
+
+/// The status of a node and its lasting conditions, as texts with their remedies. Nodes before 0.1.7 report none.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct NodeReport {
+    pub status: NodeStatus,
+    /// Why it refuses all new grants while it leads.
+    pub why_no_grants: Option<String>,
+    pub faults: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+fn node_report(mut response: v1::StatusResponse) -> Result<NodeReport, DecodeError> {
+    Ok(NodeReport {
+        why_no_grants: Some(take(&mut response.why_no_grants)).filter(|why| !why.is_empty()),
+        faults: take(&mut response.faults),
+        warnings: take(&mut response.warnings),
+        status: convert::node_status(response)?,
+    })
 }
 
 impl Client {
@@ -79,11 +102,17 @@ impl Client {
             .await
     }
 
-    /// For the command line, which shows the warnings of each node.
+    /// Like [`Self::status`], with the conditions that the command line shows.
     #[doc(hidden)]
-    pub async fn warnings_of(&self, address: &Address) -> Result<Vec<String>, Error> {
-        let decode = |status: v1::StatusResponse| Ok(status.warnings);
-        self.call_node::<ShowStatus, _>(address, v1::StatusRequest {}, decode)
+    pub async fn status_report(&self) -> Result<NodeReport, Error> {
+        self.call::<ShowStatus, _>(v1::StatusRequest {}, node_report)
+            .await
+    }
+
+    /// Like [`Self::status_of`], with the conditions that the command line shows.
+    #[doc(hidden)]
+    pub async fn report_of(&self, address: &Address) -> Result<NodeReport, Error> {
+        self.call_node::<ShowStatus, _>(address, v1::StatusRequest {}, node_report)
             .await
     }
 

@@ -118,7 +118,7 @@ pub use fencepost_core::{grant, guard, id, limits, resource, sequencer, token};
 pub use legacy::{client, fence, wire};
 
 pub use address::{Address, AddressError};
-pub use admin::ReplaceOutcome;
+pub use admin::{NodeReport, ReplaceOutcome};
 pub use blocking::BlockingClient;
 pub use callers::{CallerList, CallerUsage, UsageCounts};
 pub use clock::{BootClock, BootInstant, Clock, Sleep};

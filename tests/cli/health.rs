@@ -136,6 +136,68 @@ async fn the_status_names_voters_that_answer_but_do_not_work() {
 }
 
 #[tokio::test]
+async fn a_cluster_can_lose_one_node_less_than_it_has_nodes_that_can_grant() {
+    let cluster = FakeCluster::start(5).await;
+    // The failures that it survives, with and without node 2, once this disk is full too. -1 is a refusal.
+    for (full, survived, without) in [(5, 2, 1), (4, 2, 1), (3, 1, 0), (1, 0, -1), (2, 0, 0)] {
+        cluster.node(full).configure(|it| it.why_no_grants = "full");
+        let status = cluster.run("cluster status --strict -o json").await;
+        assert_says(
+            &status,
+            3,
+            &format!("Node {full} cannot grant locks: full."),
+        );
+        assert_eq!(
+            status.json()["nodes"][full - 1]["condition"],
+            "cannot_grant"
+        );
+        assert_eq!(status.json()["failures_survived"], survived, "{full}");
+        let verdict = cluster.run("cluster safe-to-stop 2 -o json").await;
+        let spare = verdict.json()["failures_survived_without"].as_i64();
+        assert_eq!(spare.unwrap_or(-1), without, "{full}");
+        assert_eq!(verdict.code, Some(if without < 0 { 3 } else { 0 }));
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_can_grant_counts_only_while_it_works() {
+    let cluster = FakeCluster::start(5).await;
+    for full in [2, 3, 4] {
+        cluster.node(full).configure(|it| it.why_no_grants = "full");
+    }
+    cluster.lose(5);
+    let verdict = cluster.run("cluster safe-to-stop 1").await;
+    assert_says(&verdict, 3, "no other ready voter can grant");
+    assert_says(&verdict, 3, "start it or replace it");
+    let status = cluster.run("cluster status").await;
+    assert_says(&status, 0, "cannot lose another node");
+}
+
+#[tokio::test]
+async fn a_fault_fails_the_strict_status_and_a_warning_does_not() {
+    let cluster = FakeCluster::start(3).await;
+    let node = cluster.node(2);
+    node.configure(|node| node.warnings.push("slow".to_owned()));
+    let run = cluster.run("cluster status --strict").await;
+    assert_says(&run, 0, "warning: node 2: slow");
+    node.configure(|node| node.faults.push("split".to_owned()));
+    let run = cluster.run("cluster status --strict").await;
+    assert_says(&run, 3, "Node 2 reports: split.");
+}
+
+#[tokio::test]
+async fn the_status_says_what_limits_the_failures_to_survive() {
+    let cluster = FakeCluster::start(4).await;
+    let run = cluster.run("cluster status --strict").await;
+    assert_says(&run, 0, "With one more voter");
+    for id in [2, 3] {
+        cluster.node(id).configure(|it| it.why_no_part = "stuck");
+    }
+    let run = cluster.run("cluster status").await;
+    assert_says(&run, 0, "Fewer than a majority are ready");
+}
+
+#[tokio::test]
 async fn the_short_status_of_a_healthy_cluster_asks_only_the_leader() {
     let cluster = FakeCluster::start(3).await;
     let run = cluster.run("status").await;

@@ -186,7 +186,12 @@ type StatusResponse struct {
 	IsPromotedAutomatically *bool `protobuf:"varint,34,opt,name=is_promoted_automatically,json=isPromotedAutomatically,proto3,oneof" json:"is_promoted_automatically,omitempty"`
 	// Problems that do not keep this node from serving, such as a lack of CPU time. Each is a text for people, with the
 	// remedy. Empty before 0.1.7.
-	Warnings      []string `protobuf:"bytes,35,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,35,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Problems that an operator must mend, although this node serves, in the same form. Empty before 0.1.7.
+	Faults []string `protobuf:"bytes,36,rep,name=faults,proto3" json:"faults,omitempty"`
+	// Why this node refuses all new grants while it leads, such as a nearly full disk, with the remedy. It still votes and
+	// renews. Empty if it can grant, and before 0.1.7.
+	WhyNoGrants   string `protobuf:"bytes,37,opt,name=why_no_grants,json=whyNoGrants,proto3" json:"why_no_grants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -464,6 +469,20 @@ func (x *StatusResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetFaults() []string {
+	if x != nil {
+		return x.Faults
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetWhyNoGrants() string {
+	if x != nil {
+		return x.WhyNoGrants
+	}
+	return ""
 }
 
 type Member struct {
@@ -1633,8 +1652,7 @@ var File_fencepost_v1_cluster_proto protoreflect.FileDescriptor
 const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1afencepost/v1/cluster.proto\x12\ffencepost.v1\x1a\x19fencepost/v1/issuer.proto\"\x0f\n" +
-	"\rStatusRequest\"\xdc\n" +
-	"\n" +
+	"\rStatusRequest\"\x98\v\n" +
 	"\x0eStatusResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12&\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x12.fencepost.v1.RoleR\x04role\x12\x12\n" +
@@ -1675,7 +1693,9 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\x10access_file_hash\x18  \x01(\x04H\x01R\x0eaccessFileHash\x88\x01\x01\x12*\n" +
 	"\x0eavoids_leading\x18! \x01(\bH\x02R\ravoidsLeading\x88\x01\x01\x12?\n" +
 	"\x19is_promoted_automatically\x18\" \x01(\bH\x03R\x17isPromotedAutomatically\x88\x01\x01\x12\x1a\n" +
-	"\bwarnings\x18# \x03(\tR\bwarningsB\x11\n" +
+	"\bwarnings\x18# \x03(\tR\bwarnings\x12\x16\n" +
+	"\x06faults\x18$ \x03(\tR\x06faults\x12\"\n" +
+	"\rwhy_no_grants\x18% \x01(\tR\vwhyNoGrantsB\x11\n" +
 	"\x0f_tls_expires_atB\x13\n" +
 	"\x11_access_file_hashB\x11\n" +
 	"\x0f_avoids_leadingB\x1c\n" +

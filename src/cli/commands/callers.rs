@@ -4,7 +4,7 @@ use fencepost::{CallerList, CallerUsage};
 
 use crate::output::exit;
 use crate::output::table::{Align, Columns};
-use crate::output::usage::CallerListJson;
+use crate::output::usage::{CallerListJson, used_percent};
 use crate::session::caller::{Caller, NextStep};
 use crate::text::duration;
 
@@ -77,11 +77,4 @@ fn cells(usage: &CallerUsage) -> [String; 7] {
         or_dash(usage.max_waiters.map(|max| max.to_string())),
         or_dash(usage.max_ttl.map(|max| duration::exact(max.as_duration()))),
     ]
-}
-
-/// Rounds down, so that 100 means that the limit is reached. A limit of 0 has no share.
-fn used_percent(usage: &CallerUsage) -> Option<u64> {
-    let percent = |has: u64, max: Option<u32>| has.saturating_mul(100).checked_div(max?.into());
-    let (grants, waiters) = (usage.counts.grants, usage.counts.waiters);
-    percent(grants + waiters, usage.max_grants).max(percent(waiters, usage.max_waiters))
 }

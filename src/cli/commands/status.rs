@@ -23,12 +23,24 @@ Examples:
 pub(crate) struct Args {}
 
 pub(crate) async fn run(caller: Caller) -> exit::CommandResult {
-    let status = match &caller.only_node {
-        Some(node) => caller.client.status_of(node).await,
+    let report = match &caller.only_node {
+        Some(node) => caller.client.report_of(node).await,
         None => cluster_status(&caller.client).await,
     };
-    let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+    let report = report.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+    let status = report.status;
     let mut warnings: Vec<String> = quorum_warning(&status).into_iter().collect();
+    let id = status.node_id;
+    let refusal = report
+        .why_no_grants
+        .map(|why| format!("Node {id} cannot grant locks: {why}."));
+    warnings.extend(refusal);
+    warnings.extend(
+        report
+            .faults
+            .iter()
+            .map(|fault| format!("Node {id} reports: {fault}.")),
+    );
     let (mut voters_suffice, is_leader) = (true, status.role == Role::Leader);
     if (is_leader || caller.output == OutputFormat::Human) && !health::looks_healthy(&status) {
         let health = health::check_from(&caller.client, status.clone()).await;

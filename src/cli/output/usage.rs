@@ -1,4 +1,4 @@
-//! The JSON of what callers use, for `callers`, `whoami` and the web page.
+//! What callers use, as JSON and as a share of their limits.
 
 use fencepost::{CallerList, CallerUsage, UsageCounts};
 use fencepost_core::grant::Ttl;
@@ -63,4 +63,11 @@ impl CountsJson {
             waiters: counts.waiters,
         }
     }
+}
+
+/// Rounds down, so that 100 means that the limit is reached. A limit of 0 has no share.
+pub(crate) fn used_percent(usage: &CallerUsage) -> Option<u64> {
+    let percent = |has: u64, max: Option<u32>| has.saturating_mul(100).checked_div(max?.into());
+    let (grants, waiters) = (usage.counts.grants, usage.counts.waiters);
+    percent(grants + waiters, usage.max_grants).max(percent(waiters, usage.max_waiters))
 }

@@ -2030,6 +2030,13 @@ pub struct StatusResponse {
     /// remedy. Empty before 0.1.7.
     #[prost(string, repeated, tag = "35")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Problems that an operator must mend, although this node serves, in the same form. Empty before 0.1.7.
+    #[prost(string, repeated, tag = "36")]
+    pub faults: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why this node refuses all new grants while it leads, such as a nearly full disk, with the remedy. It still votes and
+    /// renews. Empty if it can grant, and before 0.1.7.
+    #[prost(string, tag = "37")]
+    pub why_no_grants: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {

@@ -80,6 +80,12 @@ impl CertificateEnds {
         is_recent(kept.used_at, now).then_some(kept.end)
     }
 
+    /// Whether a certificate that was used within the last day expires soon.
+    pub(super) fn any_is_near(&self, now: u64) -> bool {
+        let is_near = |kept: &Sighting| kept.end <= now.saturating_add(EXPIRY_WARNING_S);
+        (self.lock().values()).any(|kept| is_recent(kept.used_at, now) && is_near(kept))
+    }
+
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Sighting>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

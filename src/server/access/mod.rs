@@ -17,7 +17,10 @@ use std::{
     net::IpAddr,
     ops::RangeInclusive,
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use authorization::Authorization;
@@ -99,6 +102,8 @@ pub struct AccessControl {
     rules: watch::Sender<Arc<AccessRules>>,
     hash: Gauge,
     reload_failures: Counter,
+    /// Whether the file has changed and cannot be used, so that the old rules stay.
+    has_failed: Arc<AtomicBool>,
     certificate_ends: Arc<CertificateEnds>,
     /// Weak, because open watches hold this object, and the log holds the store.
     audit: Weak<AuditLog>,
@@ -133,6 +138,7 @@ impl AccessControl {
             rules: watch::Sender::new(Arc::new(rules)),
             hash: metrics.access_file_hash.clone(),
             reload_failures: metrics.access_reload_failures.clone(),
+            has_failed: Arc::default(),
             certificate_ends: Arc::default(),
             audit: audit.map(Arc::downgrade).unwrap_or_default(),
         })
@@ -140,6 +146,20 @@ impl AccessControl {
 
     pub(crate) fn current(&self) -> Arc<AccessRules> {
         Arc::clone(&self.rules.borrow())
+    }
+
+    /// For the status, which all callers may read. So the texts name no caller.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> + use<> {
+        let file = self.has_failed.load(Ordering::Relaxed).then_some(
+            "it cannot use its changed access file, so the old rules stay, and it would not start: correct the file as its \
+             log says",
+        );
+        let expires_soon = self.certificate_ends.any_is_near(clock::wall_ms() / 1000);
+        let certificate = expires_soon.then_some(
+            "the certificate of a caller expires within 30 days: its log names the caller, who loses its locks unless you \
+             replace it",
+        );
+        file.into_iter().chain(certificate).map(str::to_owned)
     }
 
     /// The earliest end among the certificates that a caller has lately used here, in seconds since 1970.

@@ -1,6 +1,10 @@
 //! Applies changes of the access file, with the reloader that certificates use too.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use fencepost_core::input_file;
 use fencepost_tls::reload::{Reload, Reloader};
@@ -51,6 +55,7 @@ impl AccessControl {
             match tokio::time::timeout(timeout, is_reading.changed()).await {
                 Ok(Err(_)) => return,
                 Err(_) if *is_reading.borrow() => {
+                    self.has_failed.store(true, Ordering::Relaxed);
                     self.reload_failures.inc();
                     tracing::error!(path = %self.path.display(), "reading the access file hangs: the old rules stay");
                 }
@@ -99,6 +104,7 @@ impl Reload for AccessFile {
     }
 
     fn report(&mut self, result: Result<(), String>, _is_new: bool) {
+        (self.access.has_failed).store(result.is_err(), Ordering::Relaxed);
         if let Err(error) = result {
             let path = self.access.path.display();
             tracing::error!(%path, %error, "cannot use the changed access file: the old rules stay");

@@ -33,7 +33,8 @@
 //!
 //! - Only the caller repeats a call that may have taken effect.
 //! - A call can be cancelled at every `await`. What must outlast it, such as a proposal that counts for a quota, has a task.
-//! - Load must not cost a lease. Renewals and releases share no capacity and no turns with other calls.
+//! - One caller's load must not cost another its lease. Renewals and releases share no capacity and no turns with
+//!   other calls.
 //! - No caller can keep a node from stopping. A watch holds nothing that the node must release, and a pipeline ends soon.
 //!
 //! # What is missing
@@ -50,6 +51,7 @@ mod methods;
 mod routing;
 mod transport;
 
+pub(crate) use methods::cluster::Conditions;
 #[cfg(test)]
 pub(crate) use transport::HTTP2;
 pub use transport::{Api, ApiDependencies, ApiInner, ForwardedCalls, PipelineLimits};

@@ -7,6 +7,7 @@ use crate::{
     config::Config,
     raft::{RaftNode, STUCK_AFTER},
     store::SharedStore,
+    telemetry::Counter,
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -24,15 +25,22 @@ pub(super) struct DiskWarnings {
     store: SharedStore,
     data_dir: PathBuf,
     audit_log: Option<PathBuf>,
+    slow_warnings: Counter,
 }
 
 impl DiskWarnings {
-    pub(super) fn new(config: &Config, raft: RaftNode, store: SharedStore) -> Self {
+    pub(super) fn new(
+        config: &Config,
+        raft: RaftNode,
+        store: SharedStore,
+        slow_warnings: Counter,
+    ) -> Self {
         Self {
             raft,
             store,
             data_dir: config.data_dir.clone(),
             audit_log: config.audit_log.clone(),
+            slow_warnings,
         }
     }
 
@@ -61,6 +69,7 @@ impl DiskWarnings {
                     sync_ms = last.as_millis(),
                     "{cause} delays grants and elections"
                 );
+                self.slow_warnings.inc();
                 slow_syncs = 0;
                 tokio::time::sleep(SLOW_WARNING_INTERVAL).await;
             }

@@ -39,6 +39,8 @@ pub(super) struct HealthMonitor {
     pub(super) client_connections: ConnectionLimit,
     pub(super) http_connections: ConnectionLimit,
     pub(super) tls: Option<NodeTls>,
+    /// How often the log has warned of a slow disk.
+    pub(super) slow_disk_warnings: telemetry::Counter,
     pub(super) started: Instant,
     pub(super) stopping: AtomicBool,
 }

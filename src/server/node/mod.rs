@@ -4,6 +4,7 @@
 //! nodes. A graceful stop transfers leadership, completes running calls and releases the data
 //! directory.
 
+mod conditions;
 mod cpu_warnings;
 mod descriptors;
 mod disk_warnings;
@@ -214,6 +215,7 @@ impl Node {
             client_connections,
             http_connections: ConnectionLimit::new("http", HTTP_CONNECTIONS_MAX),
             tls,
+            slow_disk_warnings: telemetry::Counter::default(),
             started: started_at,
             stopping: AtomicBool::new(false),
         });
@@ -237,7 +239,8 @@ impl Node {
 
     /// Starts the tasks that watch the disk and reload the access file.
     fn spawn_file_tasks(&mut self, config: &Config, access: Option<AccessControl>) {
-        let warnings = DiskWarnings::new(config, self.raft.clone(), Arc::clone(&self.store));
+        let slow = self.health_monitor.slow_disk_warnings.clone();
+        let warnings = DiskWarnings::new(config, self.raft.clone(), Arc::clone(&self.store), slow);
         self.tasks.spawn(async move { warnings.run().await });
         if let Some(access) = access {
             let reload = async move { match access.reload().await {} };
@@ -271,6 +274,8 @@ impl Node {
         let (history, raft) = (Arc::clone(&self.history), self.raft.clone());
         self.tasks.spawn(history::run(history, raft));
         let health_monitor = Arc::clone(&self.health_monitor);
+        self.tasks
+            .spawn(conditions::report(Arc::clone(&health_monitor)));
         self.tasks
             .spawn(async move { health_monitor.run(reporter).await });
     }

@@ -58,6 +58,10 @@ impl Counter {
     pub fn add(&self, more: u64) {
         self.0.inc_by(more);
     }
+
+    pub(crate) fn get(&self) -> u64 {
+        self.0.get()
+    }
 }
 
 /// A histogram.

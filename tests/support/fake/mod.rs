@@ -77,6 +77,10 @@ pub struct NodeBehavior {
     pub in_touch: bool,
     /// Why the node does not take part in its cluster; empty if it does.
     pub why_no_part: &'static str,
+    /// The fields of the same names in the status.
+    pub why_no_grants: &'static str,
+    pub faults: Vec<String>,
+    pub warnings: Vec<String>,
     /// The duration of a lease after a renewal.
     pub lease_ms: u64,
     /// The node does not support `Pipeline`, like an older version.
@@ -152,6 +156,9 @@ impl FakeNode {
             floor: 0,
             in_touch: true,
             why_no_part: "",
+            why_no_grants: "",
+            faults: Vec::new(),
+            warnings: Vec::new(),
             lease_ms: 30_000,
             lacks_pipeline: false,
             script: Box::new(script),
@@ -532,6 +539,9 @@ impl Cluster for NodeService {
             purged_index: state.behavior.purged_index,
             floor: state.behavior.floor,
             in_touch: state.behavior.in_touch,
+            why_no_grants: state.behavior.why_no_grants.to_owned(),
+            faults: state.behavior.faults.clone(),
+            warnings: state.behavior.warnings.clone(),
             ..StatusResponse::default()
         }))
     }

@@ -124,6 +124,12 @@ async fn a_new_cluster_has_room_for_marks_and_refuses_all_old_tokens() {
     let refusal = admit(&cluster, "window", token).await;
     assert_refusal(&refusal, "the guard register has");
     assert_refusal(&refusal, "Waiting does not help");
+    eventually("the status warns", TIMEOUT, async || {
+        let warnings = cluster.status(NODE).await?.warnings;
+        let full = "the marks of the guard register are at 100 %";
+        warnings.into_iter().find(|it| it.contains(full))
+    })
+    .await;
     assert_refusal(&admit(&cluster, "door", stale).await, STALE);
     let newest = cluster.wait_for_grant(NODE, "door").await;
     assert_success(&admit(&cluster, "door", newest).await);

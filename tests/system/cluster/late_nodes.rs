@@ -41,7 +41,7 @@ async fn the_log_and_the_status_name_a_lack_of_cpu_time() {
     let line = cluster.wait_for_warning(1, "late_percent").await;
     let warnings = eventually("the status warns", 2 * TIMEOUT, async || {
         let warnings = status_warnings(&cluster).await;
-        warnings.filter(|text| text.contains("warning: node 1: "))
+        warnings.filter(|text| text.contains("warning: node 1: it is short"))
     })
     .await;
     for text in [line, warnings] {
@@ -53,7 +53,8 @@ async fn the_log_and_the_status_name_a_lack_of_cpu_time() {
     cluster.process(1).resume();
     assert!(metric(&cluster, "fencepost_late_seconds_total").await > 2.0);
     eventually("the warning ends", 2 * TIMEOUT, async || {
-        status_warnings(&cluster).await.filter(String::is_empty)
+        let warnings = status_warnings(&cluster).await;
+        warnings.filter(|text| !text.contains("is short of CPU time"))
     })
     .await;
 }

@@ -45,6 +45,13 @@ async fn a_leader_is_elected_with_syncs_of_100_ms() {
         warning.contains(cluster.layout.data_dir(follower).to_str().unwrap()),
         "{warning}"
     );
+    eventually("the status warns", TIMEOUT, async || {
+        let warnings = cluster.status(follower).await?.warnings;
+        warnings
+            .into_iter()
+            .find(|it| it.contains("syncs are slow"))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

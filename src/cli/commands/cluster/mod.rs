@@ -9,6 +9,7 @@ mod catch_up;
 mod confirm_move;
 mod members;
 mod node_name;
+mod quotas;
 mod remove;
 mod replace;
 mod safe_to_stop;

@@ -1,4 +1,4 @@
-//! `fencepost cluster safe-to-stop`: whether the cluster keeps its quorum without one node.
+//! `fencepost cluster safe-to-stop`: whether the cluster keeps its quorum, and its ability to grant, without one node.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const NO_QUORUM: &str = "the cluster has no quorum";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exits with code 0 only if the other voters are a majority, and each of these answers this command and the leader, and \
-has caught up. Exit code 3: it is not safe, or there is no such node. Exit code 4: no node answers.
+has caught up. The last node with enough disk space for new grants may not stop. Exit code 3: it is not safe, or there is no such node. Exit code 4: no node answers.
 
 The command changes and reserves nothing, so stop only one node at a time. In scripts, give an address or the name of \
 a pod: the id changes when a node is replaced.
@@ -128,11 +128,16 @@ fn judge(args: &Args, target_ids: &[u64], health: &Health) -> Verdict {
         .voters()
         .filter(|node| !is_target(node))
         .partition(|node| {
-            node.condition == Condition::Ready || (args.trust_leader && answers_only_leader(node))
+            matches!(node.condition, Condition::Ready | Condition::CannotGrant)
+                || (args.trust_leader && answers_only_leader(node))
         });
     let quorum = health.quorum();
-    if let Some(spare) = ready.len().checked_sub(quorum) {
-        return Verdict::Safe(spare);
+    if ready.len() >= quorum {
+        let others_refuse = ready.iter().all(|node| node.why_no_grants.is_some());
+        return match others_refuse && health.granting().any(is_target) {
+            true => Verdict::NotNow("no other ready voter can grant locks".to_owned()),
+            false => Verdict::Safe(health.spare_among(&ready)),
+        };
     }
     let voters = pluralize(health.voters().count(), "voting node");
     if ready.len() + missing.len() < quorum {

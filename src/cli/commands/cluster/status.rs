@@ -7,7 +7,7 @@ use fencepost::{Address, Member, NodeStatus};
 use futures_util::future::join_all;
 use serde::Serialize;
 
-use super::security;
+use super::{quotas, security};
 use crate::output::console;
 use crate::output::exit::{self, Failure, REFUSED};
 use crate::output::table::{Align, Columns};
@@ -22,16 +22,15 @@ Asks the leader and each member, and says how many more nodes the cluster can lo
 entries that a node still lacks, or `-` if unknown. JSON also has the peer addresses. Exit code 4: the cluster has no \
 quorum.
 
-It warns of a node's certificate that expires within 30 days, and of access files that differ from each other or from that in \
---dir. Both are normal during a change, so they do not affect the exit code. Neither does the warning that a node is \
-short of CPU time.
+It names each fault with its remedy, such as a full disk. Warnings on standard error, about limits, load, clocks, \
+certificates and access files, never affect the exit code.
 
 Examples:
   fencepost cluster status
   fencepost cluster status --strict >/dev/null || echo needs attention
   fencepost cluster status --output json | jq '.nodes[] | select(.condition != \"ready\")'")]
 pub(super) struct Args {
-    /// Exit with code 3 if a member is not ready, if the states of two nodes differ, or if --dir belongs to another cluster
+    /// Exit with code 3 if a member is not ready or has a fault, if the states of two nodes differ, or if --dir belongs to another cluster
     #[arg(long)]
     pub(super) strict: bool,
 }
@@ -45,11 +44,21 @@ pub(super) async fn run(
     let health = health.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
     let disagreement_index = find_disagreement(&health.members);
     let (client, addresses) = (&caller.client, &health.addresses);
-    let (settings, files, warnings) = tokio::join!(
+    let (settings, files, of_quotas) = tokio::join!(
         ask_each(addresses, |address| client.settings_of(address)),
         ask_each(addresses, |address| client.security_of(address)),
-        ask_each(addresses, |address| client.warnings_of(address))
+        quotas::warnings(client, &health)
     );
+    let mut warnings = security::warnings(&files, access_file_hash);
+    for node in &health.members {
+        let id = node.member.node_id;
+        warnings.extend(
+            node.warnings
+                .iter()
+                .map(|text| format!("node {id}: {text}")),
+        );
+    }
+    warnings.extend(of_quotas);
     let avoids_leading: BTreeMap<u64, bool> = settings
         .into_iter()
         .filter_map(|(id, node)| Some((id, node.avoids_leading?)))
@@ -60,15 +69,14 @@ pub(super) async fn run(
         nodes: health.members.iter().map(node_json).collect(),
         disagree_at_index: disagreement_index,
         failures_survived: health.failures_survived(),
+        problems: health.problems().collect(),
+        warnings: &warnings,
     };
     caller.print(&table(&health, &avoids_leading, disagreement_index), &json)?;
-    console::warn(security::warnings(&files, access_file_hash))?;
-    for (id, texts) in &warnings {
-        console::warn(texts.iter().map(|text| format!("node {id}: {text}")))?;
-    }
+    console::warn(warnings)?;
     require_quorum(&health.view)?;
-    let mut conditions = health.members.iter().map(|node| node.condition);
-    let has_problem = conditions.any(|it| it != Condition::Ready) || disagreement_index.is_some();
+    let is_faulty = |node: &MemberHealth| node.problems().next().is_some();
+    let has_problem = health.members.iter().any(is_faulty) || disagreement_index.is_some();
     match args.strict && has_problem {
         true => Err(Failure::silent(REFUSED)),
         false => Ok(()),
@@ -130,6 +138,13 @@ fn table(
             "\nNode {id} has avoid_leading: it leads only while no other node can."
         );
     }
+    let voters = health.voters().count();
+    if voters > 0 && voters.is_multiple_of(2) {
+        let _ = writeln!(
+            text,
+            "\nWith one more voter, the cluster would survive one more failure: see `fencepost cluster add-node --help`."
+        );
+    }
     for problem in health.problems() {
         let _ = writeln!(text, "\n{problem}");
     }
@@ -177,6 +192,8 @@ struct ClusterJson<'a> {
     nodes: Vec<NodeJson<'a>>,
     disagree_at_index: Option<u64>,
     failures_survived: Option<usize>,
+    problems: Vec<String>,
+    warnings: &'a [String],
 }
 
 #[derive(Serialize)]

@@ -15,6 +15,7 @@ pub(super) async fn members(client: &Client) -> Result<Value, Error> {
         "issuer": health.view.issuer,
         "term": health.view.term,
         "failures_survived": health.failures_survived(),
+        "refuses_grants": health.leader_refuses_grants(),
         "leases": health.view.live_leases,
         "waiters": health.view.waiters,
         "members": health.members.iter().map(member).collect::<Value>(),
@@ -23,12 +24,15 @@ pub(super) async fn members(client: &Client) -> Result<Value, Error> {
 
 fn member(health: &MemberHealth) -> Value {
     let own = health.own.as_ref().ok();
+    let problem = health
+        .problems()
+        .reduce(|all, next| format!("{all}. It {next}"));
     json!({
         "id": health.member.node_id.to_string(),
         "address": health.member.client_address,
         "voter": health.member.voter,
         "condition": health.condition,
-        "problem": health.problem(),
+        "problem": problem,
         "role": own.map(|own| own.role),
         "lag": health.lag,
         "version": own.map(|own| &own.version),

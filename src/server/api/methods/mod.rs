@@ -31,7 +31,7 @@ pub(super) mod tickets;
 pub(super) mod watch;
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock},
     time::Instant,
 };
 
@@ -65,6 +65,7 @@ pub(super) struct Backend {
     connection_limit: ConnectionLimit,
     started: Instant,
     tls: OnceLock<NodeTls>,
+    conditions: Mutex<cluster::Conditions>,
 }
 
 impl Backend {
@@ -94,6 +95,7 @@ impl Backend {
             connection_limit,
             started,
             tls: OnceLock::new(),
+            conditions: Mutex::default(),
         }
     }
 

@@ -163,6 +163,10 @@ impl Api {
         }
     }
 
+    pub(crate) fn report_conditions(&self, conditions: super::methods::cluster::Conditions) {
+        self.backend.report_conditions(conditions);
+    }
+
     pub(crate) fn caller_samples(&self) -> Vec<ConfiguredSample> {
         self.backend.caller_samples()
     }

@@ -438,7 +438,7 @@ impl RaftNode {
         self.groups.local.replace().is_some()
     }
 
-    /// How many members' addresses lead to another cluster.
+    /// How many members' addresses a node of another cluster uses.
     pub(crate) fn foreign_addresses(&self) -> usize {
         self.groups.bootstrapper.foreign_addresses()
     }
@@ -462,10 +462,25 @@ impl RaftNode {
         self.groups.disk.why_stuck()
     }
 
-    /// Whether this node is the leader, and its clock differs from those of a majority.
+    /// Whether this node is the leader, and its clock differs from those of a majority or shows a year after 2124.
     #[must_use]
     pub fn is_clock_wrong(&self) -> bool {
         self.groups.floor_gate.is_clock_wrong()
+    }
+
+    /// Says which clocks of the voters differ from this leader's, if any do.
+    pub(crate) fn differing_clocks(&self) -> Option<String> {
+        let status = self.status();
+        let voters = status.members.iter().filter(|member| member.is_voter);
+        let others = voters.map(|member| member.node_id);
+        let others = others.filter(|id| *id != status.node_id);
+        let clocks = self.groups.liveness.compare_clocks(others);
+        clocks.has_differences().then(|| clocks.to_string())
+    }
+
+    /// Why this leader of a new cluster issues no tokens yet.
+    pub(crate) fn why_no_tokens(&self) -> Option<String> {
+        self.groups.floor_gate.obstacle()
     }
 
     /// How far the tokens are ahead of this node's wall clock. Zero if they are behind it.

@@ -22,6 +22,7 @@ export interface Cluster {
   term: number;
   /** Null without a quorum. */
   failures_survived: number | null;
+  refuses_grants: boolean;
   leases: number;
   waiters: number;
   members: Member[];

@@ -9,3 +9,4 @@ pub(in crate::api) use grants::{RaiseFloor, Revoke};
 pub(in crate::api) use members::{
     AddNode, Promote, RemoveNode, ReplaceNode, TransferLeader, UpdateNode,
 };
+pub(crate) use status::Conditions;

@@ -1,15 +1,25 @@
 //! `Cluster.Status`: this node's state and its view of the cluster.
 
+use std::sync::{MutexGuard, PoisonError};
+
 use fencepost_issuer::{LogId, Machine, Replica};
 use fencepost_proto::v1;
 use fencepost_tls::NodeTls;
 
 use crate::{
+    access::AccessControl,
     api::methods::Backend,
     clock,
-    lateness::CPU_ADVICE,
     raft::{ClusterContact, MemberStatus, NodeRecord, Role},
 };
+
+/// The lasting conditions of a node, as texts with their remedies.
+#[derive(Clone, Default)]
+pub(crate) struct Conditions {
+    /// An operator must mend these before maintenance.
+    pub(crate) faults: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
 
 /// Values of the replicated state.
 #[derive(Default)]
@@ -50,6 +60,10 @@ impl Backend {
         self.tls.get_or_init(|| tls.clone());
     }
 
+    pub(in crate::api) fn report_conditions(&self, conditions: Conditions) {
+        *self.conditions() = conditions;
+    }
+
     pub(in crate::api) fn status(&self) -> v1::StatusResponse {
         let began = clock::now();
         let status = self.node.raft().status();
@@ -66,8 +80,13 @@ impl Backend {
             header.why_no_part = why.unwrap_or_default();
         }
         if let Some(why) = self.node.raft().why_stuck() {
-            header.why_no_part = why;
+            header.why_no_part = format!(
+                "{why}. Its log names the path: repair the disk, or the reader of the audit log"
+            );
         }
+        let mut conditions = self.conditions().clone();
+        let access = self.admission.access_control();
+        (conditions.warnings).extend(access.into_iter().flat_map(AccessControl::warnings));
         v1::StatusResponse {
             header: Some(header),
             role: role(status.leadership.role).into(),
@@ -103,14 +122,26 @@ impl Backend {
             access_file_hash: self.admission.rules().map(|rules| rules.file_hash()),
             avoids_leading: Some(self.node.raft().avoids_leading()),
             is_promoted_automatically: Some(self.node.raft().is_promoted_automatically()),
-            warnings: self.warnings(),
+            warnings: conditions.warnings,
+            faults: conditions.faults,
+            why_no_grants: self.why_no_grants().unwrap_or_default(),
         }
     }
 
-    fn warnings(&self) -> Vec<String> {
-        let is_short = self.node.raft().lateness().is_short_of_cpu();
-        let cpu = is_short.then(|| format!("it is short of CPU time, and runs late: {CPU_ADVICE}"));
-        cpu.into_iter().collect()
+    /// Why this node refuses all new grants while it leads.
+    fn why_no_grants(&self) -> Option<String> {
+        let full = "its disk is nearly full. Free space until there is more than `free_space_floor`, but delete nothing in \
+                    the data directory";
+        match self.node.check_space() {
+            Ok(()) => self.node.raft().why_no_tokens(),
+            Err(_) => Some(full.to_owned()),
+        }
+    }
+
+    fn conditions(&self) -> MutexGuard<'_, Conditions> {
+        self.conditions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,18 +7,21 @@
 //! There are no joint configurations: a change of the members is one log entry, and the voters are one set. A ready
 //! member has applied this entry, so it cannot be rolled back.
 //!
+//! A node with a nearly full disk votes and renews, but refuses new grants while it leads. It hands over to a node that can
+//! grant, so the cluster needs a quorum and one such node.
+//!
 //! The check cannot see whether the followers reach each other.
 
+mod text;
+
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
-use fencepost::{Address, Client, Error, Member, NodeStatus, Role};
+use fencepost::{Address, Client, Error, Member, NodeReport, NodeStatus, Role};
 use serde::{Serialize, Serializer};
 
-use super::answers::Answers;
-use super::quorum::cluster_status;
-use crate::output::console::pluralize;
+use crate::session::answers::Answers;
+use crate::session::quorum::cluster_status;
 
 /// How long a member has to answer the leader and to apply its log. Nodes report a loss of contact after the same time.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -31,6 +34,8 @@ const HANDOVER_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A little more than the default interval of heartbeats.
 const POLL_INTERVAL: Duration = Duration::from_millis(60);
+
+const WITHOUT_CONTACT: [Condition; 2] = [Condition::CutOff, Condition::Unreachable];
 
 /// The members of a cluster and their conditions. Its text is one sentence about the voters.
 pub(crate) struct Health {
@@ -49,12 +54,18 @@ pub(crate) struct MemberHealth {
     /// How many entries of the leader's log it lacks, if that is known.
     pub(crate) lag: Option<u64>,
     pub(crate) condition: Condition,
+    /// What it reports about itself, like the following fields. Each text includes the remedy.
+    pub(crate) why_no_grants: Option<String>,
+    pub(crate) faults: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Condition {
     /// It answers the caller and the leader, and has applied the log.
     Ready,
+    /// It would be ready, but refuses new grants while it leads.
+    CannotGrant,
     /// Nothing is known to be wrong, but only the node or only its peers say so.
     Unconfirmed,
     /// It lacks log entries, or has not applied them.
@@ -71,6 +82,7 @@ impl Condition {
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Ready => "ready",
+            Self::CannotGrant => "cannot_grant",
             Self::Unconfirmed => "unconfirmed",
             Self::Behind => "behind",
             Self::NotReady => "not_ready",
@@ -89,7 +101,7 @@ impl Serialize for Condition {
 /// Asks the leader and all members. It takes about one heartbeat, and a few seconds if a node hangs, lags or has just
 /// died. It works without a quorum, and fails only if no node answers.
 pub(crate) async fn check(client: &Client) -> Result<Health, Error> {
-    Ok(check_from(client, cluster_status(client).await?).await)
+    Ok(check_from(client, cluster_status(client).await?.status).await)
 }
 
 /// Like [`check`], but does not report an outage while a removed leader hands over.
@@ -133,7 +145,7 @@ pub(crate) async fn check_from(client: &Client, mut view: NodeStatus) -> Health 
             goal.contact_within = elapsed;
             view = newer.clone();
         }
-        let assess = |member: &Member| goal.assess(&view, member, answers.of(member).cloned());
+        let assess = |member: &Member| goal.assess(&view, member, answers.report_of(member));
         let members: Vec<_> = view.members.iter().map(assess).collect();
         let leads = view.role == Role::Leader;
         let may_improve = has_changed || members.iter().any(|node| node.may_improve(leads));
@@ -173,8 +185,17 @@ impl Goal {
         &self,
         view: &NodeStatus,
         member: &Member,
-        own: Result<NodeStatus, String>,
+        report: Result<&NodeReport, String>,
     ) -> MemberHealth {
+        let (why_no_grants, faults, warnings) = match report {
+            Ok(it) => (
+                it.why_no_grants.clone(),
+                it.faults.clone(),
+                it.warnings.clone(),
+            ),
+            Err(_) => Default::default(),
+        };
+        let own = report.map(|report| report.status.clone());
         // A leader that has stopped answering cannot confirm itself.
         let is_witness =
             view.role == Role::Leader && (own.is_ok() || member.node_id != view.node_id);
@@ -186,6 +207,7 @@ impl Goal {
             Ok(own) if own.why_no_part.is_some() => Condition::NotReady,
             Ok(own) if !own.in_touch => Condition::CutOff,
             Ok(own) if own.applied_index < self.index => Condition::Behind,
+            Ok(_) if answers_leader && why_no_grants.is_some() => Condition::CannotGrant,
             Ok(_) if answers_leader => Condition::Ready,
             Ok(_) => Condition::Unconfirmed,
             Err(_) if answers_leader && member.matched_index < Some(self.index) => {
@@ -203,6 +225,9 @@ impl Goal {
             own,
             lag: matched.map(|matched| view.last_log_index.saturating_sub(matched)),
             condition,
+            why_no_grants,
+            faults,
+            warnings,
         }
     }
 }
@@ -211,7 +236,9 @@ impl MemberHealth {
     /// Whether a later look may find a better condition. `leader_answers` is whether the leader answers the caller.
     fn may_improve(&self, leader_answers: bool) -> bool {
         match self.condition {
-            Condition::Ready | Condition::NotReady | Condition::CutOff => false,
+            Condition::Ready | Condition::CannotGrant | Condition::NotReady | Condition::CutOff => {
+                false
+            }
             Condition::Behind => true,
             Condition::Unconfirmed => leader_answers && self.own.is_ok(),
             Condition::Unreachable => self.member.last_contact.is_some_and(|ago| ago < PATIENCE),
@@ -224,40 +251,34 @@ impl MemberHealth {
             && self.own.is_ok()
             && self.member.last_contact.is_some_and(is_recent)
     }
-
-    /// What is wrong, as the rest of a sentence that begins with the node. `None` if it is ready.
-    pub(crate) fn problem(&self) -> Option<String> {
-        Some(match (self.condition, &self.own) {
-            (Condition::Ready, _) => return None,
-            (Condition::Unconfirmed, Err(why)) => format!("works with its peers, but {why}"),
-            (Condition::Behind, Err(why)) => format!("is behind, and {why}"),
-            (_, Err(why)) => why.clone(),
-            (Condition::Unconfirmed, Ok(_)) => {
-                "reports contact with the leader, but the leader has not confirmed it".to_owned()
-            }
-            (Condition::Behind, Ok(own)) => {
-                let applied = own.applied_index;
-                format!("is behind: it has applied the log only up to entry {applied}")
-            }
-            (_, Ok(own)) => match (&own.why_no_part, own.role) {
-                (Some(why), _) => format!("is not ready: {why}"),
-                (None, Role::Leader) => "leads, but has no contact with a majority".to_owned(),
-                (None, _) => format!(
-                    "has no contact with a leader, at the peer address {}",
-                    self.member.peer_address
-                ),
-            },
-        })
-    }
 }
 
 impl Health {
-    /// How many more voters can fail while the cluster keeps its quorum. `None` if it has no quorum now. Voters that
-    /// this caller cannot confirm count as working, and those that the leader does not confirm as failed.
+    /// How many more voters can fail while the cluster keeps its quorum and a node that can grant. `None` if it has no
+    /// quorum now. Voters that this caller cannot confirm count as working, and those that the leader does not confirm as
+    /// failed.
     pub(crate) fn failures_survived(&self) -> Option<usize> {
-        let working = self.voters().count() - self.without_contact().len() - self.not_ready().len();
-        let spare = working.saturating_sub(self.quorum());
+        let spare = self.spare_among(&Vec::from_iter(self.working()));
         self.has_quorum().then_some(spare)
+    }
+
+    /// How many of these working voters can fail, if it does not matter which.
+    pub(crate) fn spare_among(&self, voters: &[&MemberHealth]) -> usize {
+        let granting = voters.iter().filter(|node| node.why_no_grants.is_none());
+        let for_quorum = voters.len().saturating_sub(self.quorum());
+        for_quorum.min(granting.count().saturating_sub(1))
+    }
+
+    /// The working voters that make grants when they lead, as far as is known.
+    pub(crate) fn granting(&self) -> impl Iterator<Item = &MemberHealth> {
+        self.working().filter(|node| node.why_no_grants.is_none())
+    }
+
+    /// Whether the leader says that it makes no new grants.
+    pub(crate) fn leader_refuses_grants(&self) -> bool {
+        let is_leader = |own: &NodeStatus| own.role == Role::Leader && own.in_touch;
+        let mut voters = self.voters();
+        voters.any(|node| node.why_no_grants.is_some() && node.own.as_ref().is_ok_and(is_leader))
     }
 
     /// A follower does not know who answers the leader, and a caller need not reach all nodes. So only the leader's
@@ -285,78 +306,40 @@ impl Health {
         self.members.iter().filter(|node| node.member.voter)
     }
 
-    /// A sentence for each member that is not ready. If the leader does not answer, it confirms no follower, and
-    /// its own sentence explains that.
-    pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
-        let sentence = |node: &MemberHealth| {
-            Some(format!("Node {} {}.", node.member.node_id, node.problem()?))
-        };
-        let is_explained = |node: &MemberHealth| {
-            !self.leader_answers() && node.condition == Condition::Unconfirmed && node.own.is_ok()
-        };
-        let members = self.members.iter();
-        members
-            .filter(move |node| !is_explained(node))
-            .filter_map(sentence)
+    fn without_contact(&self) -> Vec<String> {
+        self.voters_in(&WITHOUT_CONTACT)
     }
 
-    fn without_contact(&self) -> Vec<String> {
-        self.voters_in(&[Condition::CutOff, Condition::Unreachable])
+    fn working(&self) -> impl Iterator<Item = &MemberHealth> {
+        let has_contact = |node: &&MemberHealth| !WITHOUT_CONTACT.contains(&node.condition);
+        let voters = self.voters().filter(has_contact);
+        voters.filter(|node| !self.is_not_ready(node))
     }
 
     fn not_ready(&self) -> Vec<String> {
-        let is_not_ready = |node: &&MemberHealth| match node.condition {
+        ids(self.voters().filter(|node| self.is_not_ready(node)))
+    }
+
+    fn is_not_ready(&self, node: &MemberHealth) -> bool {
+        match node.condition {
             Condition::Behind | Condition::NotReady => true,
             // It hears the leader, but its replies are lost or late.
             Condition::Unconfirmed => self.leader_answers() && node.own.is_ok(),
-            Condition::Ready | Condition::CutOff | Condition::Unreachable => false,
-        };
-        let nodes = self.voters().filter(is_not_ready);
-        nodes.map(|node| node.member.node_id.to_string()).collect()
+            Condition::Ready
+            | Condition::CannotGrant
+            | Condition::CutOff
+            | Condition::Unreachable => false,
+        }
     }
 
     /// The ids of the voters in one of these conditions.
     fn voters_in(&self, conditions: &[Condition]) -> Vec<String> {
-        self.voters()
-            .filter(|node| conditions.contains(&node.condition))
-            .map(|node| node.member.node_id.to_string())
-            .collect()
+        ids(self
+            .voters()
+            .filter(|node| conditions.contains(&node.condition)))
     }
 }
 
-impl fmt::Display for Health {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&pluralize(self.voters().count(), "voting node"))?;
-        // A node without a majority is cut off too, but it is the others that are missing.
-        let mut missing = match (self.leader_answers(), self.view.in_touch) {
-            (true, _) => self.without_contact(),
-            (false, true) => self.voters_in(&[Condition::CutOff]),
-            (false, false) => self.voters_in(&[Condition::Unreachable]),
-        };
-        missing.retain(|id| *id != self.view.node_id.to_string());
-        for (what, ids) in [
-            ("no contact with", &missing),
-            ("not ready:", &self.not_ready()),
-        ] {
-            if !ids.is_empty() {
-                write!(f, " ({what} {})", ids.join(", "))?;
-            }
-        }
-        // Only the leader knows whether a node that this command does not reach is down.
-        let unknown = self.voters_in(&[Condition::Unreachable]);
-        let is_certain = self.leader_answers() || unknown.is_empty();
-        match self.failures_survived() {
-            None if is_certain || unknown.len() < self.quorum() => f.write_str(": too few take part to grant anything."),
-            None => f.write_str(
-                ": too few take part to grant anything.\nNodes that this command does not reach may still have a quorum.",
-            ),
-            Some(_) if !is_certain => write!(
-                f,
-                ": the cluster has a leader, which this command does not reach.\nNodes whose state is unknown from here: {}.",
-                unknown.join(", ")
-            ),
-            Some(0) => f.write_str(": the cluster cannot lose another node."),
-            Some(spare) => write!(f, ": the cluster can lose {spare} more."),
-        }
-    }
+fn ids<'a>(nodes: impl Iterator<Item = &'a MemberHealth>) -> Vec<String> {
+    nodes.map(|node| node.member.node_id.to_string()).collect()
 }

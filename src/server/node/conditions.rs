@@ -1,0 +1,265 @@
+//! Finds the lasting conditions that this node reports in its status, each with its remedy.
+//!
+//! They follow the alerts of `deploy/monitoring`, so that an operator without Prometheus learns the same. Only the leader
+//! reports what concerns the whole cluster. Any caller may read the status, so no text names a caller or a resource.
+
+use std::{
+    collections::VecDeque,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use fencepost_issuer::{Machine, Replica};
+use fencepost_proto::failure::Reason;
+use fencepost_tls::NodeTls;
+
+use super::health_monitor::HealthMonitor;
+use crate::{api::Conditions, clock, lateness::CPU_ADVICE, raft::Role};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Clocks that agree can explain 20 s.
+const TOKENS_AHEAD_MAX: Duration = Duration::from_secs(60);
+
+/// A lease ends late if it is still there this long after its time is up.
+const OVERDUE_MAX: Duration = Duration::from_secs(5);
+
+/// A limit of the cluster is near from this share on.
+const NEAR_LIMIT_PERCENT: u64 = 90;
+
+/// An event that shows only in a counter.
+struct CountedEvent {
+    total: fn(&HealthMonitor) -> u64,
+    /// It is a warning while it has happened `count_min` times within `window`.
+    count_min: u64,
+    window: Duration,
+    warning: &'static str,
+}
+
+const COUNTED_EVENTS: [CountedEvent; 5] = [
+    // The log repeats its warning after a minute and a few syncs.
+    CountedEvent {
+        total: |node| node.slow_disk_warnings.get(),
+        count_min: 1,
+        window: Duration::from_secs(90),
+        warning: "its syncs are slow, which delays grants: its log has their time; give it a faster disk, or more CPU time",
+    },
+    CountedEvent {
+        total: |node| {
+            let count = |reason: Reason| node.metrics.failures(reason.name()).get();
+            count(Reason::Overloaded) + count(Reason::Limit)
+        },
+        count_min: 1,
+        window: Duration::from_mins(1),
+        warning: "it has refused calls at a limit within the last minute: the errors of the clients name the limit, and \
+                  `fencepost callers` shows who uses the cluster",
+    },
+    CountedEvent {
+        total: |node| node.metrics.audit_failures.get(),
+        count_min: 1,
+        window: Duration::from_mins(10),
+        warning: "a write to its audit log has failed within the last ten minutes: free some space or correct the \
+                  permissions, as its log says",
+    },
+    CountedEvent {
+        total: |node| {
+            let count = |via| node.metrics.tokens_ahead(via).get();
+            count("admit") + count("report")
+        },
+        count_min: 1,
+        window: Duration::from_hours(1),
+        warning: "it has seen a token that this cluster never issued within the last hour: its log has the token; see \
+                  \"Raising the floor\" in docs/repairing-a-cluster.md",
+    },
+    // A rolling restart of five nodes can change the leader five times.
+    CountedEvent {
+        total: |node| node.metrics.leader_changes.get(),
+        count_min: 7,
+        window: Duration::from_mins(15),
+        warning: "the leader has changed more than six times within 15 minutes: the logs of the nodes say whether \
+                  pauses, disks or the network are the cause",
+    },
+];
+
+/// The earlier values of a counter, the oldest first.
+#[derive(Default)]
+struct CounterHistory {
+    /// Each value, and when the next one replaced it.
+    replaced: VecDeque<(u64, Instant)>,
+    total: u64,
+}
+
+impl CounterHistory {
+    /// Records the present value, and returns the increase within `window`.
+    fn increase(&mut self, total: u64, now: Instant, window: Duration) -> u64 {
+        if total != self.total {
+            self.replaced.push_back((self.total, now));
+            self.total = total;
+        }
+        self.replaced.retain(|(_, at)| now < *at + window);
+        total - self.replaced.front().map_or(total, |(value, _)| *value)
+    }
+}
+
+/// Updates the conditions in the status until the node shuts down.
+pub(super) async fn report(node: Arc<HealthMonitor>) {
+    let mut histories = COUNTED_EVENTS.map(|event| (event, CounterHistory::default()));
+    loop {
+        let now = clock::now();
+        let mut warnings = node_warnings(&node);
+        for (event, history) in &mut histories {
+            let total = (event.total)(&node);
+            if history.increase(total, now, event.window) >= event.count_min {
+                warnings.push(event.warning.to_owned());
+            }
+        }
+        if node.raft.leadership().borrow().role == Role::Leader {
+            warnings.extend(clock_warnings(&node));
+            let of_state = |replica: &Replica| state_warnings(replica, now);
+            warnings.extend(node.raft.state().read(of_state).unwrap_or_default());
+        }
+        let faults = faults(&node);
+        node.api.report_conditions(Conditions { faults, warnings });
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn faults(node: &HealthMonitor) -> Vec<String> {
+    let split_brain = (node.raft.foreign_addresses() > 0).then(|| {
+        "another cluster runs under the addresses of this one, and may grant the same locks: stop one of them now; see \
+         FencepostSplitBrain in docs/monitoring.md"
+            .to_owned()
+    });
+    split_brain.into_iter().collect()
+}
+
+fn node_warnings(node: &HealthMonitor) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if node.raft.lateness().is_short_of_cpu() {
+        warnings.push(format!(
+            "it is short of CPU time, and runs late: {CPU_ADVICE}"
+        ));
+    }
+    if node.tls.as_ref().is_some_and(NodeTls::has_failed) {
+        warnings.push(
+            "it cannot use its changed TLS files, and would not start with them: correct them as its log says".to_owned(),
+        );
+    }
+    let connections = &node.client_connections;
+    let (open, max) = (connections.counts().open, connections.max() as u64);
+    warnings.extend(
+        near_limit("its client connections", open, max).map(|usage| {
+            format!("{usage}: let each program share one client, or raise `max_connections`")
+        }),
+    );
+    warnings
+}
+
+fn clock_warnings(leader: &HealthMonitor) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if let Some(clocks) = leader.raft.differing_clocks() {
+        warnings.push(format!("{clocks}: synchronize the clocks"));
+    } else if leader.raft.is_clock_wrong() {
+        warnings.push(
+            "its clock is too far in the future for the tokens to follow: correct it"
+                .to_owned(),
+        );
+    }
+    let ahead = leader.raft.floor_ahead();
+    if ahead > TOKENS_AHEAD_MAX {
+        warnings.push(format!(
+            "the tokens are {} s ahead of its clock: see \"Tokens ahead of the clock\" in docs/failure-modes.md",
+            ahead.as_secs()
+        ));
+    }
+    warnings
+}
+
+fn state_warnings(replica: &Replica, now: Instant) -> Vec<String> {
+    let mut warnings = limit_warnings(replica.machine());
+    if (replica.next_deadline()).is_some_and(|end| now.saturating_duration_since(end) > OVERDUE_MAX)
+    {
+        warnings.push(
+            "leases end late: check its disk and its CPU time, and look for clients that let many leases expire".to_owned(),
+        );
+    }
+    warnings
+}
+
+fn limit_warnings(machine: &Machine) -> Vec<String> {
+    let locks = "at 100 %, the cluster refuses new ones; find their holders with `fencepost callers` or `fencepost list`";
+    let marks = "at 100 %, it refuses new resources; see \"A full guard register\" in docs/repairing-a-cluster.md";
+    let bounds = machine.bounds();
+    let limits = [
+        (
+            "the grants",
+            machine.grants_len() as u64,
+            bounds.live_grants_max,
+            locks,
+        ),
+        (
+            "the waiters",
+            machine.waiters_len() as u64,
+            bounds.waiters_max.into(),
+            locks,
+        ),
+        (
+            "the bytes of grants and waiters",
+            machine.grants_bytes(),
+            bounds.grants_bytes_max,
+            locks,
+        ),
+        (
+            "the marks of the guard register",
+            machine.marks_len() as u64,
+            bounds.marks_max,
+            marks,
+        ),
+        (
+            "the bytes of the guard register",
+            machine.marks_bytes(),
+            bounds.marks_bytes_max,
+            marks,
+        ),
+    ];
+    let warning =
+        |(what, used, max, remedy)| Some(format!("{}: {remedy}", near_limit(what, used, max)?));
+    limits.into_iter().filter_map(warning).collect()
+}
+
+/// Describes the use of a limit, if it is near or reached. `what` is a plural.
+fn near_limit(what: &str, used: u64, max: u64) -> Option<String> {
+    let percent = used.saturating_mul(100).checked_div(max)?;
+    (percent >= NEAR_LIMIT_PERCENT)
+        .then(|| format!("{what} are at {percent} % of their limit of {max}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_counts_only_within_its_window() {
+        let (mut history, start) = (CounterHistory::default(), clock::now());
+        let window = Duration::from_secs(60);
+        for (second, total, expected) in [
+            (0, 0, 0),
+            (1, 2, 2),
+            (30, 3, 3),
+            (60, 3, 3),
+            (61, 3, 1),
+            (90, 3, 0),
+            (500, 4, 1),
+        ] {
+            let now = start + Duration::from_secs(second);
+            assert_eq!(history.increase(total, now, window), expected, "{second}");
+        }
+    }
+
+    #[test]
+    fn a_limit_is_near_from_nine_tenths_on() {
+        assert_eq!(near_limit("the grants", 899, 1_000), None);
+        let text = near_limit("the grants", 999, 1_000).unwrap();
+        assert_eq!(text, "the grants are at 99 % of their limit of 1000");
+    }
+}
