@@ -83,7 +83,7 @@ impl Reader {
 fn the_rights_of_the_page_are_enough_and_a_missing_one_changes_nothing() {
     let reader = Reader::start();
     let (_, list) = PAGE.split_once("With ACLs, grant").unwrap();
-    let (list, for_rust) = list.split_once(".\n").unwrap().0.split_once(';').unwrap();
+    let (list, for_rust) = list.split_once('.').unwrap().0.split_once(';').unwrap();
     let set_rights = |rights: &str| {
         assert_eq!(
             reader.shell(&format!("redis-cli ACL SETUSER app {rights}")),
