@@ -54,7 +54,7 @@ use commands::{
 #[cfg(feature = "node")]
 use commands::{demo, dev, ready, serve};
 use output::exit;
-use session::{caller, connection};
+use session::{caller, connection, tickets};
 use text::lenient;
 
 /// A node allocates on many threads for each call. With mimalloc, it takes more locks and needs less memory than with the
@@ -199,9 +199,16 @@ fn main() -> ExitCode {
         .and_then(|matches| Cli::from_arg_matches(&matches))
     {
         Ok(cli) => cli,
-        Err(error) => return exit::usage(&error, hold::usage_code(command())),
+        Err(error) => return report_usage(&error),
     };
     exit::report(run(cli))
+}
+
+/// Prints a usage error or a help page, and returns the exit code.
+fn report_usage(error: &clap::Error) -> ExitCode {
+    let code = hold::usage_code(command());
+    let for_flock = hold::flock::equivalent(error).filter(|_| code == exit::HOLD_FAILED);
+    exit::usage(error, code, for_flock.or_else(tickets::hint_if_split))
 }
 
 fn run(cli: Cli) -> exit::CommandResult {

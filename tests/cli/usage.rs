@@ -1,6 +1,7 @@
-//! Usage errors end with code 2, before anything is sent.
+//! Usage errors end with code 2, or 125 for `hold`, before anything is sent.
 
 use crate::fencepost;
+use crate::secured_node::expect;
 
 #[tokio::test]
 async fn invalid_arguments_are_explained() {
@@ -28,6 +29,47 @@ async fn invalid_arguments_are_explained() {
         run.assert_reports(part);
         assert!(run.stdout.is_empty(), "{args:?}: {}", run.stdout);
     }
+}
+
+#[tokio::test]
+async fn hold_names_the_equivalents_of_the_options_of_flock() {
+    for (line, part) in [
+        ("hold -n x true", "without --wait, `hold` fails at once"),
+        ("hold --nonblock x -- true", "without --wait"),
+        ("hold x -c true", "-- sh -c 'COMMAND'"),
+        ("hold -w 10 x true", "--wait 10s"),
+        ("hold -E 0 x true", "--conflict-exit-code"),
+        ("hold -xn x true", "each lock is exclusive"),
+        ("hold -s x true", "--slots"),
+        ("hold x --wait 0 -- true", "omit --wait"),
+        ("hold x --wait 0s -- true", "omit --wait"),
+    ] {
+        let run = fencepost(&Vec::from_iter(line.split(' '))).await;
+        assert_eq!(run.code, Some(125), "{line}: {}", run.stderr);
+        run.assert_reports(part);
+    }
+    let other = fencepost(&["list", "-n"]).await;
+    assert!(!other.stderr.contains("flock"), "{}", other.stderr);
+}
+
+#[tokio::test]
+async fn a_ticket_that_a_shell_has_split_gets_advice() {
+    let ticket = r#"{"resource":"my jobs","holder":"me","token":"5","issuer":"test"}"#;
+    let advice = "pass it on standard input";
+    // Like ssh, `bash -c` parses the arguments a second time.
+    let scripts = [
+        (r#"bash -c "fencepost hold --resume $T -- true""#, 125),
+        (r#"bash -c "fencepost hold --resume=$T -- true""#, 125),
+        (r#"bash -c "fencepost resume $T""#, 2),
+        (r#"bash -c "fencepost release --ticket $T""#, 2),
+        ("fencepost resume $T", 2),
+    ];
+    let cases = scripts.map(|(script, code)| (script, code, advice));
+    let directory = tempfile::tempdir().unwrap();
+    expect(directory.path(), &format!("T='{ticket}'"), &cases).await;
+
+    let intact = fencepost(&["resume", ticket, "--ttl", "1"]).await;
+    assert!(!intact.stderr.contains(advice), "{}", intact.stderr);
 }
 
 #[tokio::test]

@@ -147,8 +147,8 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Prints a usage error or a help page. `code` is the exit code of a usage error.
-pub(crate) fn usage(error: &clap::Error, code: u8) -> ExitCode {
+/// Prints a usage error or a help page. `code` is the exit code of a usage error, and `hint` follows its text.
+pub(crate) fn usage(error: &clap::Error, code: u8, hint: Option<&str>) -> ExitCode {
     // Errors quote arguments, and help pages show the values of variables.
     let text = error.render().to_string();
     let shown = secrets::hide(&text);
@@ -158,8 +158,10 @@ pub(crate) fn usage(error: &clap::Error, code: u8) -> ExitCode {
         true => write!(console::stderr(), "{shown}"),
         false => write!(io::stdout(), "{shown}"),
     };
-    if text.contains("unexpected argument '--dir'") {
-        let hint = "Only `fencepost cluster` takes the directory of a cluster. For other commands, first run `. DIR/ops.env`.";
+    let for_dir = text.contains("unexpected argument '--dir'").then_some(
+        "Only `fencepost cluster` takes the directory of a cluster. For other commands, first run `. DIR/ops.env`.",
+    );
+    if let Some(hint) = hint.or(for_dir).filter(|_| error.use_stderr()) {
         let _ = writeln!(console::stderr(), "\n{hint}");
     }
     match error.exit_code() {

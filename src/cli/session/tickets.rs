@@ -1,5 +1,6 @@
 //! The ticket that `resume`, `hold` and `release` take, and how they report a failed resume.
 
+use std::env;
 use std::io::{self, Read as _};
 
 use fencepost::{ResumeError, Ticket};
@@ -11,6 +12,10 @@ use crate::output::exit::{Failure, REFUSED, UNEXPECTED, USAGE};
 /// Far more than a ticket has. It ends an endless input.
 const INPUT_BYTES_MAX: u64 = 64 << 10;
 
+const QUOTING_ADVICE: &str = "In a shell, put the ticket in quotes, as in \"$TICKET\". ssh, xargs and templates remove the \
+     quotes inside a ticket, so with these, pass it on standard input: `- < FILE`. In the JSON output of `detach`, it is \
+     the field `ticket`.";
+
 /// Parses the argument for a ticket. `-` stands for standard input.
 pub(crate) fn read(argument: &str) -> Result<Ticket, Failure> {
     let invalid = |why| Failure::new(USAGE, format_args!("the ticket is not valid: {why}"));
@@ -19,13 +24,18 @@ pub(crate) fn read(argument: &str) -> Result<Ticket, Failure> {
             .map_err(|error| invalid(format!("standard input cannot be read: {error}")))?,
         text => text.to_owned(),
     };
-    text.parse::<Ticket>().map_err(|error| {
-        invalid(error.to_string()).hint(
-            "In a shell, put it in quotes, as in \"$TICKET\". ssh, xargs and templates remove the quotes inside a \
-             ticket, so with these, pass it on standard input: `- < FILE`. In the JSON output of \
-             `detach`, it is the field `ticket`.",
-        )
-    })
+    text.parse::<Ticket>()
+        .map_err(|error| invalid(error.to_string()).hint(QUOTING_ADVICE))
+}
+
+/// Returns advice if a shell has split a ticket into several arguments, which then never reach [`read`]. A shell splits
+/// at spaces, and bash also expands `{"a":"1","b":"2"}` to `a:1 b:2`.
+pub(crate) fn hint_if_split() -> Option<&'static str> {
+    let arguments = env::args_os().take_while(|argument| argument != "--");
+    let words = Vec::from_iter(arguments.map(|word| word.to_string_lossy().replace('"', "")));
+    let fields = ["resource:", "holder:", "token:", "issuer:"];
+    let has_all = |text: &String| fields.iter().all(|field| text.contains(field));
+    (has_all(&words.join(" ")) && !words.iter().any(has_all)).then_some(QUOTING_ADVICE)
 }
 
 /// Reports why a ticket was not resumed.

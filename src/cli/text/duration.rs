@@ -35,7 +35,7 @@ pub(crate) fn parse_wait(text: &str) -> Result<Duration, String> {
         Ok(wait) if !wait.is_zero() && wait <= max => Ok(wait),
         Err(malformed) if !text.starts_with('-') => Err(malformed),
         _ => Err(format!(
-            "the wait must be longer than 0s and at most {}h",
+            "the wait must be longer than 0s and at most {}h; to fail at once if the lock is held, omit --wait",
             max.as_secs() / 3_600
         )),
     }

@@ -12,6 +12,7 @@
 mod blocked_signals;
 mod command;
 mod exec;
+pub(crate) mod flock;
 mod grant_end;
 mod job_control;
 mod lease_end;
