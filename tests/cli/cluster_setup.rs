@@ -219,7 +219,7 @@ async fn each_certificate_of_the_directory_is_reported() {
     let client = "cert client billing.internal --out billing --dir prod --force";
     run(path, &format!("{client} --days 5"), 0).await;
     let renewed = run(path, "cluster bundle --dir prod --renew", 0).await;
-    let (_, table) = renewed.stdout.split_once("valid:\n").unwrap();
+    let (_, table) = renewed.stdout.split_once("certificates:\n").unwrap();
     let rows = table.lines().take_while(|line| line.starts_with(' '));
     let names = Vec::from_iter(rows.map(|row| row.split_whitespace().next().unwrap()));
     let ends = (names[0], names[names.len() - 1], names.len());
@@ -234,6 +234,7 @@ async fn each_certificate_of_the_directory_is_reported() {
     let steps = [
         (both, 0, "billing.pem: it has another CA"),
         (only_new, 0, "billing.pem: its CA is not in ca.pem"),
+        ("fencepost cluster bundle | grep -c 'are valid'", 1, "0"),
     ];
     expect(path, "cd prod", &steps).await;
 }

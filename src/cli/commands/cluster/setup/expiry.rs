@@ -53,7 +53,7 @@ pub(super) fn report(path: &Path, now: OffsetDateTime) -> Result<(String, Vec<St
     let columns = Columns::fit([Align::Left; 2], &rows);
     let table = String::from_iter(rows.iter().map(|row| format!("  {}\n", columns.row(row))));
     let text = format!(
-        "The certificates are valid:\n{table}\
+        "Validity of the certificates:\n{table}\
          Renew those of the nodes and the operator in time: fencepost cluster bundle --renew --dir {}\n\
          For any other, repeat its `fencepost cert` command with --force, and give the caller its new files.",
         quote(&path.display().to_string())
