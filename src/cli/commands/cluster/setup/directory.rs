@@ -160,8 +160,9 @@ impl Directory {
 
     /// Writes the files that a shell, systemd or a dotenv library reads to act as one of the two callers.
     ///
-    /// A shell needs `export`, and systemd ignores lines that begin with it, so each value appears twice. Dotenv libraries
-    /// misread lines without `=`, so the credentials of the other caller are emptied instead of unset.
+    /// A shell needs `export`, and systemd skips lines that begin with it, so each value appears twice. systemd also logs
+    /// an error for such a line, unless it has no `=`. But dotenv libraries misread lines without `=`, such as
+    /// `export NAME` and `set -a`. For the same reason, the credentials of the other caller are emptied instead of unset.
     pub(super) fn write_environments(&self) -> exit::CommandResult {
         let directory = std::path::absolute(&self.path)?;
         let set = |variable, value: &str| {
@@ -176,7 +177,8 @@ impl Directory {
         let clear = |variable| format!("export FENCEPOST_{variable}=''\n");
         let cluster = format!(
             "# `fencepost cluster bundle` replaces this file, so edit only a copy. Run it after you have moved or copied the directory.\n\
-             # Each value appears twice, for systemd and for shells. In a copy, change both lines.\n{}{}",
+             # Each value appears twice, for systemd and for shells. In a copy, change both lines.\n\
+             # systemd logs a harmless error for each line with `export`. Delete those in a copy that only systemd reads.\n{}{}",
             set("ENDPOINTS", &self.endpoints().join(",")),
             file("CA", "ca.pem")
         );
