@@ -53,5 +53,5 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         true => String::new(),
         false => format!(" --holder {}", quote(grant.holder.as_str())),
     };
-    granted::print(&caller, grant, lease, &flag, args.quiet)
+    granted::print_or_release(&caller, grant, lease, &flag, args.quiet).await
 }

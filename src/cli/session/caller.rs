@@ -133,12 +133,12 @@ impl Caller {
 
     /// Prints the result: `human` as text, or `json` as one object on one line.
     pub(crate) fn print(&self, human: &str, json: &impl Serialize) -> exit::CommandResult {
-        let mut stdout = console::stdout(self.output);
-        match self.output {
-            OutputFormat::Human => writeln!(stdout, "{}", human.trim_end())?,
-            OutputFormat::Json => writeln!(stdout, "{}", to_json(json)?)?,
-        }
-        Ok(())
+        let text = match self.output {
+            OutputFormat::Human => format!("{}\n", human.trim_end()),
+            OutputFormat::Json => format!("{}\n", to_json(json)?),
+        };
+        // A second write could fail after a reader such as `head` has taken what it needs.
+        Ok(console::stdout(self.output).write_all(text.as_bytes())?)
     }
 
     /// Reports a refusal: `failure` on standard error, or `json` as the result.

@@ -31,7 +31,34 @@ pub(crate) fn note(caller: &Caller, grant: &AcquiredGrant, ttl: Duration, is_uni
 }
 
 /// Prints the grant, or only its token if `quiet`. `flag` is the `--holder` option that the next commands need.
-pub(crate) fn print(
+///
+/// If that fails, releases the grant, because a script without the token can neither use nor release it.
+pub(crate) async fn print_or_release(
+    caller: &Caller,
+    grant: &AcquiredGrant,
+    lease: Duration,
+    flag: &str,
+    quiet: bool,
+) -> exit::CommandResult {
+    let Err(failure) = print(caller, grant, lease, flag, quiet) else {
+        return Ok(());
+    };
+    let (resource, token) = (&grant.resource, grant.token.value());
+    let name = quote(resource.as_str());
+    let warning = match caller.client.release(resource, &grant.holder, token).await {
+        Ok(_) => format!("released {name}, because its token could not be written"),
+        Err(error) => format!(
+            "{name} may stay locked for {}, because its token could not be written and the release failed ({error})\n  \
+             To free it: fencepost release {name} {token} --holder {}",
+            duration::human(lease),
+            quote(grant.holder.as_str())
+        ),
+    };
+    let _ = console::warn([warning]);
+    Err(failure)
+}
+
+fn print(
     caller: &Caller,
     grant: &AcquiredGrant,
     lease: Duration,

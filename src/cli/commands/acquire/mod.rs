@@ -177,7 +177,7 @@ async fn granted(
         take_over::warn(&caller.client, &grant, lease).await;
     }
     let flag = args.holder.flag(holder, has_note);
-    granted::print(caller, &grant, lease, &flag, args.quiet)
+    granted::print_or_release(caller, &grant, lease, &flag, args.quiet).await
 }
 
 fn refuse_held(args: &Args, caller: &Caller, held: &HeldBy) -> exit::CommandResult {
