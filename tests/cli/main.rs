@@ -13,6 +13,7 @@ mod client_commands;
 mod cluster_setup;
 mod commands;
 mod completions_and_man;
+mod conditions;
 mod credential_warnings;
 mod dev_listen;
 mod failures;
