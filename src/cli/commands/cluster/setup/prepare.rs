@@ -125,7 +125,7 @@ pub(super) fn init(args: &InitArgs, dir: Option<&Path>) -> exit::CommandResult {
         "\nWhen all nodes run, check them here: fencepost cluster status --dir {shown}\n\
          Then keep the bundles from forming a second cluster: fencepost cluster bundle --dir {shown}\n\
          An application needs ca.pem and app.token. app.env has its variables, and ops.env yours.\n\n\
-         Back up {shown}, and keep it off the nodes: ca-key.pem can create nodes and callers.\n\
+         Back up {shown} after these steps, and keep it off the nodes: ca-key.pem can create nodes and callers.\n\
          The nodes need no backup."
     )?)
 }
