@@ -101,6 +101,7 @@ pub struct HelloReply {
     #[prost(message, optional, tag = "3")]
     pub held: ::core::option::Option<LogId>,
     /// The address of the caller's node id in the membership. Empty if no member has this id.
+    /// A blank node that has seen a cluster returns the caller's address if it is among its peers.
     #[prost(string, tag = "5")]
     pub member_address: ::prost::alloc::string::String,
     /// Only for a blank caller that may replace a member, and only if the answering node knows its members.

@@ -171,7 +171,8 @@ metrics! {
         CLUSTER_INFO: Gauge = "fencepost_cluster_info" by ["id"],
             "Always 1. The label is the id of this node's cluster. A node without a cluster has no series.";
         FOREIGN_ADDRESSES: Gauge = "fencepost_foreign_member_addresses",
-            "Peer addresses of members at which a new connection reaches a node of another cluster.";
+            "Peer addresses of members that a node of another cluster uses: it answers a new connection there, or \
+             keeps calling this node with that address as its own.";
         CLOCK_WRONG: Gauge = "fencepost_clock_wrong",
             "1 if this node is the leader, and its clock differs by more than 10 seconds from those of a \
              majority.";

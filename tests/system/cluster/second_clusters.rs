@@ -16,6 +16,7 @@ const PAST_LISTENING: Duration = Duration::from_millis(1_500);
 const UNSAFE_SETTINGS: &str = "`peers` names only this node";
 const NEW_CLUSTER: &str = "creating a new cluster";
 const FORMS_NONE: &str = "this node forms no cluster";
+const SEEN_CLUSTER: &str = "SAW-CLUSTER";
 
 /// Starts node 1 alone, and adds nodes 2 and 3.
 async fn grow(configure: impl FnOnce(&mut Cluster)) -> Cluster {
@@ -155,6 +156,11 @@ async fn a_second_cluster_that_formed_while_the_first_was_down_is_reported() {
     })
     .await;
     wait_for_log(&cluster, 2, "leads to another cluster").await;
+    eventually("its status has the fault", TIMEOUT, async || {
+        let mut faults = cluster.status(2).await?.faults.into_iter();
+        faults.find(|it| it.contains("another cluster runs"))
+    })
+    .await;
     assert!(
         metrics(1)
             .await
@@ -184,8 +190,56 @@ async fn a_node_with_a_fixed_id_remembers_the_cluster_that_has_refused_it() {
     cluster.lose_volume(1);
     cluster.lose_volume(2);
     cluster.start_all();
-    wait_until_not_ready(&cluster, 3, FORMS_NONE).await;
-    wait_until_not_ready(&cluster, 1, "or has seen a cluster").await;
+    for node in 1..=3 {
+        wait_until_not_ready(&cluster, node, FORMS_NONE).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn empty_nodes_tell_each_other_of_their_cluster_until_all_are_emptied_together() {
+    let mut cluster = Cluster::new(3).await;
+    cluster.use_auto_replace();
+    cluster.start_and_grant().await;
+    cluster.wait_until_caught_up().await;
+    // From the third start on, no node has the cluster. In the end, none has met a member.
+    for node in [1, 2, 3, 1, 2] {
+        cluster.lose_volume(node);
+        cluster.start(node);
+        let record = cluster.layout.data_dir(node).join(SEEN_CLUSTER);
+        wait_until("the node records the cluster", || record.exists()).await;
+    }
+    cluster.kill_all();
+    cluster.start_all();
+    for node in 1..=3 {
+        wait_until_not_ready(&cluster, node, "not enough to empty one node at a time").await;
+    }
+
+    // "Lost disks"
+    for node in 1..=3 {
+        cluster.lose_volume(node);
+    }
+    cluster.start_all();
+    assert_eq!(cluster.wait_until_all_vote().await, [1, 2, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mistyped_address_of_an_empty_node_that_has_seen_its_cluster_leaves_no_record() {
+    let mut cluster = Cluster::new(3).await;
+    let stranger = cluster.layout.data_dir(4);
+    std::fs::create_dir_all(&stranger).unwrap();
+    std::fs::write(stranger.join(SEEN_CLUSTER), "").unwrap();
+    let peers = cluster.layout.peer_list(4..=4);
+    let arguments = with_flag(cluster.initial_member_args(4), "peers", peers);
+    cluster.start_with(4, &arguments);
+    wait_until_not_ready(&cluster, 4, FORMS_NONE).await;
+
+    let peers = cluster.layout.peer_list([1, 2, 4]);
+    let arguments = with_flag(cluster.initial_member_args(1), "peers", peers);
+    cluster.start_with(1, &arguments);
+    wait_until_not_ready(&cluster, 1, "node 4: it was started with --join").await;
+    cluster.kill(1);
+    (1..=3).for_each(|node| cluster.start(node));
+    cluster.wait_for_grant(1, "r").await;
 }
 
 fn start_with_join(cluster: &mut Cluster, node: u64) {
@@ -218,6 +272,7 @@ async fn with_join_late_volumes_form_no_cluster_and_a_lost_one_is_still_replaced
         cluster.start(node);
     }
     wait_until_not_ready(&cluster, 1, "node 3: it was started with --join").await;
+    assert!(!cluster.layout.data_dir(1).join(SEEN_CLUSTER).exists());
 
     // The volume of node 1 does not return.
     cluster.kill_all();

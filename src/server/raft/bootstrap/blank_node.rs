@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Bootstrapper, replies::PeerReplies};
 use crate::raft::{
-    Bootstrap, ReplaceSettings, identity::LocalNode, members::SILENCE_MIN, network::MemberList,
+    ReplaceSettings, identity::LocalNode, members::SILENCE_MIN, network::MemberList,
 };
 
 /// How a blank node must start again.
@@ -79,10 +79,7 @@ fn restart_to_join(
         .fold(list.highest_node_id, u64::max)
         .checked_add(1 + new_nodes_before(local, settings, list))?;
     let node_id = list.caller_node_id.unwrap_or(unused.max(local.node_id()));
-    let accepted = match &local.config().bootstrap {
-        Bootstrap::Form(founders) => founders.nodes(),
-        Bootstrap::Join(members) => members,
-    };
+    let accepted = local.listed_nodes();
     let mut others = list.members.iter().filter(|(id, _)| **id != node_id);
     let accepts_all = others.all(|(id, address)| accepted.get(id) == Some(address));
     (node_id != local.node_id() || !accepts_all).then(|| Restart {

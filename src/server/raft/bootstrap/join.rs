@@ -6,13 +6,8 @@ use super::{
 };
 use crate::raft::{ReplaceSettings, identity::LocalNode};
 
-/// Whether this node only joins because of what it has seen, and not because of its settings.
-fn is_kept_from_forming(local: &LocalNode) -> bool {
-    local.has_seen_cluster() && !local.forming().has_permit()
-}
-
 fn why_no_new_cluster(local: &LocalNode) -> &'static str {
-    match is_kept_from_forming(local) {
+    match local.is_kept_from_forming() {
         true => "this node forms no cluster, because it has seen one",
         false => "`join` forbids a new cluster",
     }
@@ -21,10 +16,16 @@ fn why_no_new_cluster(local: &LocalNode) -> &'static str {
 /// What a node waits for if all nodes in `peers` are blank.
 fn describe_all_blank(local: &LocalNode) -> String {
     let (why, rebuild) = (why_no_new_cluster(local), local.rebuild_step());
+    let reminder = match local.is_kept_from_forming() {
+        true => {
+            " It is not enough to empty one node at a time: those that have seen a cluster tell the others."
+        }
+        false => "",
+    };
     format!(
         "a node with data: all nodes in `peers` are empty, and {why}. If the cluster still runs on other machines, point the \
          names at those again, and replace one at a time. Otherwise mount the volumes and restart the nodes. If they are \
-         lost, or the cluster is new, {rebuild}. First read \"Lost disks\" in docs/repairing-a-cluster.md"
+         lost, or the cluster is new, {rebuild}.{reminder} First read \"Lost disks\" in docs/repairing-a-cluster.md"
     )
 }
 
@@ -65,7 +66,7 @@ impl Bootstrapper {
         let remedy = format!(
             "start it with that one, or see docs/repairing-a-cluster.md. Only if a majority of the disks is lost, {rebuild}"
         );
-        if is_kept_from_forming(&self.local) {
+        if self.local.is_kept_from_forming() {
             let caller = self.describe_caller();
             let what = format!(
                 "an operator: {why}. If it is a member, its data directory is missing: {remedy}{caller}"

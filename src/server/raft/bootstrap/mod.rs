@@ -13,7 +13,7 @@
 //! initial member has no one to ask (see `sole_founder`). A node that has seen a cluster forms no other (`seen_cluster`).
 //! If all volumes are missing at once, no node has seen one, and only the setting `join` keeps them from forming a new
 //! cluster. A file in the data directory lifts this setting for a first installation. If a second cluster forms all the
-//! same, the members of the first one report it (`other_clusters`).
+//! same, the members of both report it (`other_clusters`).
 //!
 //! A node does not exit because of a wrong setting. It cannot know which node has the wrong one, and the others continue
 //! once it is corrected. Meanwhile, `RaftNode::why_no_part` says what it waits for.
@@ -37,7 +37,7 @@ use crate::raft::{
     AppliedMembership, Bootstrap,
     adapter::Raft,
     base::ShutdownReason,
-    identity::{Acknowledgements, Identity, LocalNode, Participation},
+    identity::{Acknowledgements, ForeignCallers, Identity, LocalNode, Participation},
     liveness::Liveness,
     network::Network,
     peer_port::PeerPort,
@@ -57,6 +57,7 @@ pub(super) struct Bootstrapper {
     applied_membership: watch::Receiver<Arc<AppliedMembership>>,
     shutdown_reason: ShutdownReason,
     restart: watch::Sender<Option<Restart>>,
+    foreign_callers: Arc<ForeignCallers>,
     foreign_addresses: AtomicUsize,
 }
 
@@ -82,6 +83,7 @@ impl Bootstrapper {
             applied_membership,
             shutdown_reason,
             restart: watch::Sender::default(),
+            foreign_callers: identity.foreign_callers(),
             foreign_addresses: AtomicUsize::new(0),
         };
         if bootstrapper.local.cluster().is_none() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{Bootstrapper, replies::has_other_instance_here};
 use crate::{
     peer_v1::Standing,
-    raft::{Bootstrap, adapter::peer_addresses},
+    raft::adapter::peer_addresses,
     store::{AddNodeHelp, NewestDirectoryHelp},
 };
 
@@ -51,11 +51,7 @@ impl Bootstrapper {
             return Ok(());
         };
         let mut nodes = peer_addresses(&self.raft);
-        let listed = match &local.config().bootstrap {
-            Bootstrap::Form(list) => list.nodes(),
-            Bootstrap::Join(members) => members,
-        };
-        for (id, address) in listed {
+        for (id, address) in local.listed_nodes() {
             nodes.entry(*id).or_insert_with(|| address.clone());
         }
         // A node that has replaced another one is listed under that one's id.

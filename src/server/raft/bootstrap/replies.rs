@@ -52,7 +52,8 @@ pub(super) fn all_blank(replies: &PeerReplies) -> bool {
         .all(|peer| peer.cluster.is_none())
 }
 
-/// Whether the peer's membership has another data directory at this node's id and address.
+/// Whether the peer's membership has another data directory at this node's id and address. For a blank peer: whether it
+/// has seen a cluster, and lists this node's address.
 ///
 /// Only this proves that this directory is the wrong one. Another cluster may have taken over the addresses
 /// of replaced nodes, and a list of members may contain a wrong address.

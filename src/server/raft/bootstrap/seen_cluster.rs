@@ -1,6 +1,11 @@
 //! A blank node that has seen a cluster remembers it, and forms no other without an operator.
 //!
 //! Otherwise, nodes that lose their disks one after the other would end up all blank, and grant the held locks again.
+//!
+//! It also tells the blank nodes that it lists, and they remember it in turn. So the record lasts as long as one running
+//! node has it, and an operator ends it by emptying all nodes while they are stopped. The setting `join` alone is no such
+//! record, because a first installation may have it by mistake. A permit that an operator has asked for yields only to a
+//! member, so that such permits can be given to one node after the other.
 
 use super::{
     Bootstrapper,
@@ -43,7 +48,7 @@ fn shows_cluster(local: &LocalNode, peer: &PeerIntroduction) -> bool {
         return peer.cluster.is_some() || (is_automatic && peer.founders.is_empty());
     }
     // Only a member at this node's address counts. A mistyped address or an outdated DNS record may lead to any cluster,
-    // and must not block a first installation once it is corrected.
+    // and must not block a first installation once it is corrected. A blank peer has no list.
     match &peer.member_list {
         Some(list) => list.caller_node_id.is_none() && predecessor(local, list).is_some(),
         None => has_other_instance_here(local, peer),

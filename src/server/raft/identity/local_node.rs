@@ -1,8 +1,11 @@
 //! The facts about this node: its ids, configuration and clocks, and what its store has.
 
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use fencepost_core::{
@@ -75,6 +78,14 @@ impl LocalNode {
         self.config.timing
     }
 
+    /// The initial members, or the members of the cluster to join: their peer addresses by id.
+    pub(in crate::raft) fn listed_nodes(&self) -> &BTreeMap<u64, String> {
+        match &self.config.bootstrap {
+            Bootstrap::Form(list) => list.nodes(),
+            Bootstrap::Join(members) => members,
+        }
+    }
+
     /// Set if this node may replace the member at its address.
     pub(in crate::raft) fn replace(&self) -> Option<&ReplaceSettings> {
         self.options.replace.as_ref()
@@ -87,6 +98,11 @@ impl LocalNode {
     /// Whether this node saw a cluster while it was blank and could have formed one. It only joins since then.
     pub(in crate::raft) fn has_seen_cluster(&self) -> bool {
         self.has_seen_cluster.load(Ordering::Relaxed)
+    }
+
+    /// Whether this node only joins because of what it has seen, and not because of its settings.
+    pub(in crate::raft) fn is_kept_from_forming(&self) -> bool {
+        self.has_seen_cluster() && !self.forming().has_permit()
     }
 
     /// Keeps this process, and later ones with this data directory, from forming a cluster.

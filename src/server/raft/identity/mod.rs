@@ -14,11 +14,13 @@
 //!
 //! Every call between members, except Hello, carries these facts in an envelope (`network`). The receiver checks them before
 //! openraft sees the call (`peer_port`). Node ids are never reused, so a node that lost its directory returns under a new one.
-//! `participation` says whether this node may vote yet, and what it waits for.
+//! `participation` says whether this node may vote yet, and what it waits for. `foreign_callers` has the nodes of other
+//! clusters that use the address of a member.
 //!
 //! This group calls no other node. Start with `local_node`.
 
 mod acknowledgements;
+mod foreign_callers;
 mod local_node;
 mod member_addresses;
 mod participation;
@@ -32,6 +34,7 @@ use crate::{
 };
 
 pub(super) use acknowledgements::{Acknowledgements, retired_remedy};
+pub(super) use foreign_callers::{ForeignCallers, MEMBER_CHECK_INTERVAL};
 pub(super) use local_node::LocalNode;
 pub(super) use member_addresses::{CommittedAddress, MemberAddresses, PendingMove};
 pub(super) use participation::{CallingMember, Participation};
@@ -43,6 +46,7 @@ pub(super) struct Identity {
     participation: Arc<Participation>,
     acknowledgements: Arc<Acknowledgements>,
     addresses: Arc<MemberAddresses>,
+    foreign_callers: Arc<ForeignCallers>,
 }
 
 impl Identity {
@@ -59,6 +63,7 @@ impl Identity {
             participation: Arc::new(Participation::new(Arc::clone(&local))),
             acknowledgements: Arc::new(acknowledgements),
             addresses: Arc::new(MemberAddresses::new(local.node_id(), metrics.clone())),
+            foreign_callers: Arc::default(),
             local,
         }
     }
@@ -77,5 +82,9 @@ impl Identity {
 
     pub(super) fn addresses(&self) -> Arc<MemberAddresses> {
         Arc::clone(&self.addresses)
+    }
+
+    pub(super) fn foreign_callers(&self) -> Arc<ForeignCallers> {
+        Arc::clone(&self.foreign_callers)
     }
 }

@@ -12,8 +12,9 @@ use crate::{
         AppliedMembership, Bootstrap, MembershipCheck,
         base::{ShutdownReason, format_peers},
         identity::{
-            Acknowledgements, CallingMember, CommittedAddress, Identity, KnownProcesses, LocalNode,
-            MemberAddresses, Participation, QUERY_INTERVAL, SecretHash, hash,
+            Acknowledgements, CallingMember, CommittedAddress, ForeignCallers, Identity,
+            KnownProcesses, LocalNode, MemberAddresses, Participation, QUERY_INTERVAL, SecretHash,
+            hash,
         },
         network::{
             Network, Refusal,
@@ -45,6 +46,7 @@ pub(in crate::raft) struct PeerValidator {
     participation: Arc<Participation>,
     acknowledgements: Arc<Acknowledgements>,
     addresses: Arc<MemberAddresses>,
+    foreign_callers: Arc<ForeignCallers>,
     network: Network,
     applied_membership: watch::Receiver<Arc<AppliedMembership>>,
     shutdown_reason: ShutdownReason,
@@ -63,6 +65,7 @@ impl PeerValidator {
             participation: identity.participation(),
             acknowledgements: identity.acknowledgements(),
             addresses: identity.addresses(),
+            foreign_callers: identity.foreign_callers(),
             network,
             applied_membership,
             shutdown_reason,
@@ -325,6 +328,7 @@ impl PeerValidator {
             let node_id = caller.node_id;
             let member = CallingMember { cluster, node_id };
             self.participation.record_caller(member, None);
+            self.record_if_foreign(&caller.peer_address, cluster);
         }
         let acknowledged = self.acknowledgements.entries().get(instance);
         let may_replace = caller.replace_mode() != wire::ReplaceMode::Unspecified;
@@ -333,9 +337,23 @@ impl PeerValidator {
             introduction: Some(introduction(&self.local)),
             standing: self.membership_standing(caller, instance).into(),
             held: acknowledged.map(convert::encode_log_id),
-            member_address: self.member_address(caller.node_id),
+            member_address: self.member_address(caller),
             member_list: wants_members.then(|| self.member_list(instance)).flatten(),
             absences: Vec::new(),
+        }
+    }
+
+    /// Records a caller of another cluster if it has the address of a member. Any other caller may have followed an
+    /// outdated DNS record, and have nothing to do with this cluster.
+    fn record_if_foreign(&self, address: &str, theirs: ClusterId) {
+        if self.local.cluster().is_none_or(|ours| ours == theirs) {
+            return;
+        }
+        let membership = Arc::clone(&self.applied_membership.borrow());
+        let mut members = membership.members.values();
+        if members.any(|member| member.record.peer_address == address) {
+            self.foreign_callers
+                .record(address, theirs, self.local.now());
         }
     }
 
@@ -362,10 +380,18 @@ impl PeerValidator {
         self.applied_membership.borrow().check(id, instance)
     }
 
-    /// The address of the member with this id; empty if there is none.
-    fn member_address(&self, id: u64) -> String {
+    /// The address of the member with the caller's id; empty if there is none.
+    ///
+    /// A blank node that has seen a cluster takes the nodes in its list for the members. So they learn of that cluster.
+    fn member_address(&self, caller: &wire::Introduction) -> String {
+        let local = &self.local;
+        if local.cluster().is_none() && local.is_kept_from_forming() {
+            let mut listed = local.listed_nodes().values();
+            let address = listed.find(|address| **address == caller.peer_address);
+            return address.cloned().unwrap_or_default();
+        }
         let applied_membership = self.applied_membership.borrow();
-        let member = applied_membership.members.get(&id);
+        let member = applied_membership.members.get(&caller.node_id);
         member.map_or_else(String::new, |member| member.record.peer_address.clone())
     }
 
