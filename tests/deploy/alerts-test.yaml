@@ -68,6 +68,29 @@ tests:
           - {labels: '{fencepost_cluster="a"}', value: 1}
           - {labels: '{fencepost_cluster="b"}', value: 1}
 
+  - name: FencepostSplitBrain while Prometheus follows the names
+    # The names of cluster a move to new machines, which get calls from the old ones until minute 12. Cluster b is formed
+    # anew after its nodes have stopped, and Prometheus sees both ids once. In c, an empty node replaces a member.
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_cluster_info{id="1",fencepost_cluster="a",instance="a1"}', values: 1x4 stale}
+      - {series: 'fencepost_cluster_info{id="2",fencepost_cluster="a",instance="a1"}', values: _x5 1x15}
+      - {series: 'fencepost_foreign_member_addresses{fencepost_cluster="a",instance="a1"}', values: 0x5 3x6 0x7}
+      - {series: 'fencepost_cluster_info{id="3",fencepost_cluster="b",instance="b1"}', values: 1x6 stale}
+      - {series: 'fencepost_cluster_info{id="4",fencepost_cluster="b",instance="b2"}', values: _x6 1x14}
+      - {series: 'fencepost_foreign_member_addresses{fencepost_cluster="b",instance="b2"}', values: 0x20}
+      - {series: 'fencepost_cluster_info{id="5",fencepost_cluster="c",instance="c1"}', values: 1x20}
+      - {series: 'fencepost_cluster_info{id="5",fencepost_cluster="c",instance="c2"}', values: 1x4 stale _ 1x13}
+      - {series: 'fencepost_foreign_member_addresses{fencepost_cluster="c",instance="c1"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: FencepostSplitBrain, eval_time: 6m, exp_alerts: []}
+      - {alertname: FencepostSplitBrain, eval_time: 13m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum by (fencepost_cluster) (count_over_time(ALERTS{alertname="FencepostSplitBrain",alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 6}
+
   - name: FencepostClusterReplaced
     # After an outage of 90 minutes, cluster a returns with another id, and b with its own. Cluster c is installed then.
     interval: 1m
