@@ -11,10 +11,13 @@ use std::{
 use fencepost_core::grant::ClusterId;
 use tokio::time::Instant;
 
+use super::SecretHash;
+
 /// How often a member calls the addresses of all members. Each time costs a DNS lookup and a handshake for each.
 pub(in crate::raft) const MEMBER_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
-/// A node that was started with the wrong data directory calls once and exits. It is no second cluster.
+/// A node that was started with the wrong data directory calls once and exits, perhaps again and again. It is no second
+/// cluster, so one process must call for this long.
 const CALLING_TIME_MIN: Duration = Duration::from_secs(10);
 
 /// A caller is forgotten after this time without a call. One call may be lost, and the next one late.
@@ -22,6 +25,7 @@ const SILENCE_MAX: Duration = MEMBER_CHECK_INTERVAL.saturating_mul(3);
 
 struct Calls {
     cluster: ClusterId,
+    process: SecretHash,
     first: Instant,
     last: Instant,
 }
@@ -31,11 +35,19 @@ struct Calls {
 pub(in crate::raft) struct ForeignCallers(Mutex<BTreeMap<String, Calls>>);
 
 impl ForeignCallers {
-    pub(in crate::raft) fn record(&self, address: &str, cluster: ClusterId, now: Instant) {
+    pub(in crate::raft) fn record(
+        &self,
+        address: &str,
+        cluster: ClusterId,
+        process: SecretHash,
+        now: Instant,
+    ) {
         let mut callers = self.recent(now);
+        let earlier = callers.get(address).filter(|it| it.process == process);
         let calls = Calls {
             cluster,
-            first: callers.get(address).map_or(now, |calls| calls.first),
+            process,
+            first: earlier.map_or(now, |calls| calls.first),
             last: now,
         };
         callers.insert(address.to_owned(), calls);
@@ -63,10 +75,13 @@ mod tests {
 
     /// Whether a node that has called at these seconds counts at the second `now`.
     fn counts(calls: &[u64], now: u64) -> bool {
-        let (callers, start) = (ForeignCallers::default(), Instant::now());
+        let (callers, start) = (
+            ForeignCallers::default(),
+            Instant::from_std(crate::clock::now()),
+        );
         let at = |second| start + Duration::from_secs(second);
         for second in calls {
-            callers.record("node-1:7200", ClusterId::new(1), at(*second));
+            callers.record("node-1:7200", ClusterId::new(1), [1; 32], at(*second));
         }
         !callers.running(at(now)).is_empty()
     }
@@ -82,5 +97,18 @@ mod tests {
     fn a_node_that_calls_only_when_it_starts_does_not_count() {
         assert!(!counts(&[0, 1], 15));
         assert!(!counts(&[0, 300], 300));
+    }
+
+    #[test]
+    fn a_node_that_is_restarted_in_a_loop_does_not_count() {
+        let (callers, start) = (
+            ForeignCallers::default(),
+            Instant::from_std(crate::clock::now()),
+        );
+        for process in 0..5 {
+            let now = start + CALLING_TIME_MIN * process.into();
+            callers.record("node-1:7200", ClusterId::new(1), [process; 32], now);
+            assert!(callers.running(now).is_empty());
+        }
     }
 }

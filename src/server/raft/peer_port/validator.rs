@@ -328,7 +328,7 @@ impl PeerValidator {
             let node_id = caller.node_id;
             let member = CallingMember { cluster, node_id };
             self.participation.record_caller(member, None);
-            self.record_if_foreign(&caller.peer_address, cluster);
+            self.record_if_foreign(caller, cluster);
         }
         let acknowledged = self.acknowledgements.entries().get(instance);
         let may_replace = caller.replace_mode() != wire::ReplaceMode::Unspecified;
@@ -345,15 +345,19 @@ impl PeerValidator {
 
     /// Records a caller of another cluster if it has the address of a member. Any other caller may have followed an
     /// outdated DNS record, and have nothing to do with this cluster.
-    fn record_if_foreign(&self, address: &str, theirs: ClusterId) {
+    fn record_if_foreign(&self, caller: &wire::Introduction, theirs: ClusterId) {
+        let (address, Ok(process)) = (&caller.peer_address, caller.secret_hash[..].try_into())
+        else {
+            return;
+        };
         if self.local.cluster().is_none_or(|ours| ours == theirs) {
             return;
         }
         let membership = Arc::clone(&self.applied_membership.borrow());
         let mut members = membership.members.values();
-        if members.any(|member| member.record.peer_address == address) {
+        if members.any(|member| member.record.peer_address == *address) {
             self.foreign_callers
-                .record(address, theirs, self.local.now());
+                .record(address, theirs, process, self.local.now());
         }
     }
 
