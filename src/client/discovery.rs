@@ -8,8 +8,9 @@
 //! endpoint has named it. It still compares the other responses.
 //!
 //! Any other client does the same once a majority of its endpoints has answered as voters of one cluster, whose members
-//! advertise all endpoints. No other cluster can have such a majority, whatever the order of the list. Unlike a configured
-//! id, a majority does not keep the client from following a cluster that replaces this one later.
+//! advertise all endpoints. Clients that reach the same machines therefore choose the same cluster, whatever the order of
+//! their lists. A second cluster at a remaining address may be found only after a grant, so the client warns of it.
+//! A cluster that appears later is treated as without a majority: it replaces this one, or stops all calls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -151,6 +152,7 @@ impl Shared {
             }
             Some(Succession::Conflict) => {
                 view.conflict = Some(ClusterConflict::Certain(other));
+                view.majority_at = None;
                 Ok(true)
             }
             Some(Succession::Undecided) | None => {

@@ -238,3 +238,24 @@ async fn a_majority_does_not_keep_a_client_from_following_a_new_cluster() {
     assert!(acquire_grant(&client).await.token > old.token);
     assert_eq!(client.cluster_id(), Some(ClusterId::new(2)));
 }
+
+#[tokio::test]
+async fn a_second_cluster_that_appears_later_stops_all_calls() {
+    let nodes = voters().await;
+    let (client, grant) = eventually("a grant within the grace", LONG_TIMEOUT, async || {
+        nodes[2].configure(|node| node.script = Box::new(|_, _| Action::NoAnswer));
+        let (client, start) = (connect(&nodes), Instant::now());
+        let grant = acquire_grant(&client).await;
+        (start.elapsed() < GRACE).then_some((client, grant))
+    })
+    .await;
+    secede(&nodes[1]);
+    nodes[0].configure(|node| node.leader.clone_from(&nodes[1].address));
+    expect_mismatch(&client).await;
+    nodes[0].configure(|node| node.leader.clone_from(&nodes[0].address));
+    let error = release(&client, &grant).await.unwrap_err();
+    assert!(
+        matches!(error.kind(), ErrorKind::ClusterMismatch(_)),
+        "{error}"
+    );
+}
