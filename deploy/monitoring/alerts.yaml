@@ -169,7 +169,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of the leader, {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }}, differs from those of the others."
+          summary: "The clock of the leader, {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }}, differs from those of the others, or is far in the future."
           runbook_url: docs/monitoring.md#fencepostclockwrong
 
       - alert: FencepostTokensAheadOfClock

@@ -151,6 +151,20 @@ test("an empty cluster is healthy and holds nothing", async (t) => {
   await screenshot(page, "empty");
 });
 
+test("a cluster that grants nothing, or has a fault, is not healthy", async (t) => {
+  const cluster = await startCluster(t);
+  const page = await open(t, (await cluster.ui()).url);
+  let field = "refuses_grants";
+  await page.route("**/api/cluster*", async (route) => {
+    const response = await route.fetch();
+    await route.fulfill({ response, body: (await response.text()).replace(`"${field}":false`, `"${field}":true`) });
+  });
+  await shows(page, ".summary", "No new grants");
+  field = "has_faults";
+  await shows(page, ".summary", "A node needs an operator");
+  await page.unrouteAll({ behavior: "wait" });
+});
+
 test("the oldest locks come first on request, also in a search and after a reload", async (t) => {
   const cluster = await startCluster(t);
   for (const resource of ["leader", "jobs/b", "jobs/a"]) await acquire(cluster, resource, "worker");

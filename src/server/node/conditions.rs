@@ -1,7 +1,8 @@
 //! Finds the lasting conditions that this node reports in its status, each with its remedy.
 //!
-//! They follow the alerts of `deploy/monitoring`, so that an operator without Prometheus learns the same. Only the leader
-//! reports what concerns the whole cluster. Any caller may read the status, so no text names a caller or a resource.
+//! They follow the alerts of `deploy/monitoring`, so that an operator without Prometheus learns the same. Only a leader
+//! with a quorum reports what concerns the whole cluster. Any caller may read the status, so no text names a caller or a
+//! resource.
 
 use std::{
     collections::VecDeque,
@@ -14,7 +15,12 @@ use fencepost_proto::failure::Reason;
 use fencepost_tls::NodeTls;
 
 use super::health_monitor::HealthMonitor;
-use crate::{api::Conditions, clock, lateness::CPU_ADVICE, raft::Role};
+use crate::{
+    api::Conditions,
+    clock,
+    lateness::CPU_ADVICE,
+    raft::{ClusterContact, Role},
+};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -113,7 +119,8 @@ pub(super) async fn report(node: Arc<HealthMonitor>) {
                 warnings.push(event.warning.to_owned());
             }
         }
-        if node.raft.leadership().borrow().role == Role::Leader {
+        let leads = node.raft.leadership().borrow().role == Role::Leader;
+        if leads && node.raft.contact(now) == ClusterContact::InTouch {
             warnings.extend(clock_warnings(&node));
             let of_state = |replica: &Replica| state_warnings(replica, now);
             warnings.extend(node.raft.state().read(of_state).unwrap_or_default());
@@ -161,7 +168,7 @@ fn clock_warnings(leader: &HealthMonitor) -> Vec<String> {
         warnings.push(format!("{clocks}: synchronize the clocks"));
     } else if leader.raft.is_clock_wrong() {
         warnings.push(
-            "its clock is too far in the future for the tokens to follow: correct it"
+            "its clock is wrong, so the tokens do not follow it: correct it as its log says"
                 .to_owned(),
         );
     }

@@ -175,7 +175,7 @@ metrics! {
              keeps calling this node with that address as its own.";
         CLOCK_WRONG: Gauge = "fencepost_clock_wrong",
             "1 if this node is the leader, and its clock differs by more than 10 seconds from those of a \
-             majority.";
+             majority, or shows a year after 2124.";
         FLOOR_AHEAD: Gauge = "fencepost_floor_ahead_seconds",
             "How far the tokens are ahead of the clock of this node, or 0. A new cluster would start below them.";
         CALLS_IN_FLIGHT: Gauge = "fencepost_calls_in_flight",

@@ -34,7 +34,7 @@ pub(super) struct Args {
     /// How long to wait until it is safe [default: check once]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     wait: Option<Duration>,
-    /// Also count nodes that answer only the leader. It may not know that one is stopping or has a stuck disk
+    /// Also count nodes that answer only the leader. It may not know that one is stopping, or has a stuck or full disk
     #[arg(long)]
     trust_leader: bool,
 }

@@ -19,7 +19,7 @@ pub(super) fn warnings(
         let verb = if end < now { "has expired" } else { "expires" };
         (end <= now + EXPIRY_WARNING_S).then(|| {
             format!(
-                "the certificate of node {id}, or its CA, {verb} at {}",
+                "the certificate of node {id}, or its CA, {verb} at {}: replace it, as docs/securing-a-cluster.md describes",
                 utc(end.saturating_mul(1000))
             )
         })
@@ -33,8 +33,7 @@ fn compare_access_files(nodes: &BTreeMap<u64, NodeSecurity>, own: Option<u64>) -
     let hashes = nodes.values().filter_map(|node| node.access_file_hash);
     let hashes = BTreeSet::from_iter(hashes);
     let Some(own) = own else {
-        let problem =
-            "the nodes have different access files, so some refuse calls that others accept";
+        let problem = "the nodes have different access files, so some refuse calls that others accept: give all the same file";
         return (hashes.len() > 1).then(|| problem.to_owned());
     };
     let others = nodes.iter();

@@ -140,9 +140,13 @@ fn table(
     }
     let voters = health.voters().count();
     if voters > 0 && voters.is_multiple_of(2) {
+        let command = match voters < health.members.len() {
+            true => "promote",
+            false => "add-node",
+        };
         let _ = writeln!(
             text,
-            "\nWith one more voter, the cluster would survive one more failure: see `fencepost cluster add-node --help`."
+            "\nWith one more voter, the cluster would survive one more failure: see `fencepost cluster {command} --help`."
         );
     }
     for problem in health.problems() {

@@ -16,6 +16,7 @@ pub(super) async fn members(client: &Client) -> Result<Value, Error> {
         "term": health.view.term,
         "failures_survived": health.failures_survived(),
         "refuses_grants": health.leader_refuses_grants(),
+        "has_faults": health.members.iter().any(|node| !node.faults.is_empty()),
         "leases": health.view.live_leases,
         "waiters": health.view.waiters,
         "members": health.members.iter().map(member).collect::<Value>(),

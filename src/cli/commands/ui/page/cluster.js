@@ -16,6 +16,7 @@ export function verdict(cluster) {
   const spare = cluster.failures_survived;
   if (spare === null) return { level: "bad", title: "No quorum", detail: "Nothing can be granted or renewed." };
   if (cluster.refuses_grants) return { level: "bad", title: "No new grants", detail: "Holders can still renew." };
+  if (cluster.has_faults) return { level: "bad", title: "Fault", detail: "A node needs an operator now." };
   const detail = spare > 0 ? `Survives ${count(spare, "more failure")}.` : "The next failure stops the cluster.";
   const isWhole = cluster.members.every(({ voter, condition }) => !voter || isUp(condition));
   return isWhole ? { level: "good", title: "Healthy", detail } : { level: "warn", title: "Degraded", detail };

@@ -23,6 +23,7 @@ export interface Cluster {
   /** Null without a quorum. */
   failures_survived: number | null;
   refuses_grants: boolean;
+  has_faults: boolean;
   leases: number;
   waiters: number;
   members: Member[];
