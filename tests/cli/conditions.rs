@@ -49,12 +49,13 @@ async fn full_disks_fail_the_status_and_protect_the_last_node_with_space() {
     let printed = wait_for(&cluster, "cluster status --strict", 3, summary).await;
     let problem = "Node 2 cannot grant locks: its disk is nearly full. Free space";
     assert!(printed.contains(problem), "{printed}");
-    wait_for(&cluster, "status", 0, "its disk is nearly full").await;
+    wait_for(&cluster, "status", 0, summary).await;
+    wait_for(&cluster, "acquire a --timeout 1s", 4, "cluster status").await;
     assert_eq!(cluster.page(leader, "/readyz").await.0, 200);
 
     let mended = leader % 3 + 1;
     let safe_to_stop = format!("cluster safe-to-stop {mended}");
-    wait_for(&cluster, &safe_to_stop, 0, "It is safe").await;
+    wait_for(&cluster, &safe_to_stop, 0, summary).await;
     cluster.kill(mended);
     cluster.start(mended);
     cluster.wait_for_grant(mended, "a").await;

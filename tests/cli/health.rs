@@ -180,6 +180,8 @@ async fn a_fault_fails_the_strict_status_and_a_warning_does_not() {
     node.configure(|node| node.warnings.push("slow".to_owned()));
     let run = cluster.run("cluster status --strict").await;
     assert_says(&run, 0, "warning: node 2: slow");
+    let run = cluster.run("cluster safe-to-stop 2").await;
+    assert_says(&run, 0, "warning: node 2: slow");
     node.configure(|node| node.faults.push("split".to_owned()));
     let run = cluster.run("cluster status --strict").await;
     assert_says(&run, 3, "Node 2 reports: split.");

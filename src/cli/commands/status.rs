@@ -30,23 +30,17 @@ pub(crate) async fn run(caller: Caller) -> exit::CommandResult {
     let report = report.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
     let status = report.status;
     let mut warnings: Vec<String> = quorum_warning(&status).into_iter().collect();
-    let id = status.node_id;
-    let refusal = report
-        .why_no_grants
-        .map(|why| format!("Node {id} cannot grant locks: {why}."));
-    warnings.extend(refusal);
-    warnings.extend(
-        report
-            .faults
-            .iter()
-            .map(|fault| format!("Node {id} reports: {fault}.")),
-    );
+    let has_fault = report.why_no_grants.is_some() || !report.faults.is_empty();
+    let looks_healthy = health::looks_healthy(&status) && !has_fault;
     let (mut voters_suffice, is_leader) = (true, status.role == Role::Leader);
-    if (is_leader || caller.output == OutputFormat::Human) && !health::looks_healthy(&status) {
+    if (is_leader || caller.output == OutputFormat::Human) && !looks_healthy {
         let health = health::check_from(&caller.client, status.clone()).await;
         voters_suffice = !is_leader || health.has_quorum();
-        if !health.all_voters_work() {
+        if has_fault || !health.all_voters_work() {
             warnings.push(health.to_string());
+        }
+        if has_fault {
+            warnings.extend(health.problems());
         }
     }
     caller.print(&human(&status, &warnings), &status)?;

@@ -33,7 +33,7 @@ fn warning(usage: &CallerUsage) -> Option<String> {
     }
     let percent = used_percent(usage).filter(|percent| *percent >= NEAR_LIMIT_PERCENT)?;
     Some(format!(
-        "the caller {name} uses {percent} % of max_grants or max_waiters, and gets no more at 100 %: raise the limit in the \
-         access file, or revoke the locks that it has leaked"
+        "the caller {name} uses {percent} % of a limit, which `fencepost callers` shows: raise it in the access file, or \
+         revoke the locks that the caller has leaked"
     ))
 }

@@ -164,7 +164,13 @@ fn approve(id: u64, caller: &Caller, health: &Health, spare: usize) -> exit::Com
             format!("It is safe to stop node {id}. Without it, the cluster can lose {spare} more.")
         }
     }];
+    if health.leader_refuses_grants() {
+        lines.push(health.to_string());
+    }
     lines.extend(health.problems());
+    // For example, that the node would not start again.
+    let target = health.members.iter().filter(|it| it.member.node_id == id);
+    console::warn(target.flat_map(MemberHealth::warnings))?;
     let json = VerdictJson {
         outcome: "safe",
         node_id: id,

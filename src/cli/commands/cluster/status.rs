@@ -50,14 +50,7 @@ pub(super) async fn run(
         quotas::warnings(client, &health)
     );
     let mut warnings = security::warnings(&files, access_file_hash);
-    for node in &health.members {
-        let id = node.member.node_id;
-        warnings.extend(
-            node.warnings
-                .iter()
-                .map(|text| format!("node {id}: {text}")),
-        );
-    }
+    warnings.extend(health.members.iter().flat_map(MemberHealth::warnings));
     warnings.extend(of_quotas);
     let avoids_leading: BTreeMap<u64, bool> = settings
         .into_iter()

@@ -57,7 +57,7 @@ pub(crate) struct MemberHealth {
     /// What it reports about itself, like the following fields. Each text includes the remedy.
     pub(crate) why_no_grants: Option<String>,
     pub(crate) faults: Vec<String>,
-    pub(crate) warnings: Vec<String>,
+    warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -15,6 +15,13 @@ impl MemberHealth {
             .chain(self.reported_problems())
     }
 
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let id = self.member.node_id;
+        self.warnings
+            .iter()
+            .map(move |text| format!("node {id}: {text}"))
+    }
+
     fn condition_problem(&self) -> Option<String> {
         let firewall = "Check that the other nodes run, and the network and firewalls between them";
         let speed = "Check its disk, its CPU time and its network";

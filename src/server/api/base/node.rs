@@ -155,7 +155,7 @@ impl NodeView {
         Err(Failure::new(
             Reason::DiskFull,
             "the leader's disk is nearly full: it makes no new grants until there is space; \
-             renewals and releases continue",
+             renewals and releases continue, and `fencepost cluster status` has the remedy",
         )
         .retry_after(Duration::from_secs(1)))
     }

@@ -130,8 +130,8 @@ impl Backend {
 
     /// Why this node refuses all new grants while it leads.
     fn why_no_grants(&self) -> Option<String> {
-        let full = "its disk is nearly full. Free space until there is more than `free_space_floor`, but delete nothing in \
-                    the data directory";
+        let full = "its disk is nearly full. Free space until it has more than `free_space_floor`, 256 MiB by default, but \
+                    delete nothing in the data directory";
         match self.node.check_space() {
             Ok(()) => self.node.raft().why_no_tokens(),
             Err(_) => Some(full.to_owned()),
