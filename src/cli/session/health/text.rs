@@ -23,7 +23,7 @@ impl MemberHealth {
     }
 
     fn condition_problem(&self) -> Option<String> {
-        let firewall = "Check that the other nodes run, and the network and firewalls between them";
+        let firewall = "Check that the other nodes run, and that no firewall blocks a peer port";
         let speed = "Check its disk, its CPU time and its network";
         Some(match (self.condition, &self.own) {
             (Condition::Ready | Condition::CannotGrant, _) => return None,
