@@ -1,5 +1,5 @@
-// Sets the wall clock of a node 300 years ahead, so that its tokens exceed 2^53. The node's own test switch and
-// `raise-floor` do not reach that far.
+// Sets the wall clock of a node 300 years ahead, so that `raise-floor` accepts a number above 2^53. The node's own
+// test switch does not reach that far.
 #define _GNU_SOURCE
 #include <sys/syscall.h>
 #include <time.h>

@@ -69,6 +69,13 @@ impl Fixture {
         static LIBRARY: LazyLock<PathBuf> =
             LazyLock::new(|| preload::build("far_future", include_str!("far_future.c")));
         let mut cluster = Cluster::new(1).await;
+        // A new cluster refuses such a clock, and tokens never follow it. It only lets `raise-floor` reach further.
+        cluster.start(1);
+        poll("the first floor", async || {
+            (cluster.status(1).await?.floor > 0).then_some(())
+        })
+        .await;
+        assert_eq!(cluster.terminate(1).await, 0);
         let mut arguments = vec![
             format!("LD_PRELOAD={}", LIBRARY.display()),
             default_binary(),
@@ -76,6 +83,12 @@ impl Fixture {
         arguments.extend(cluster.initial_member_args(1));
         cluster.use_binary(1, "env");
         cluster.start_with(1, &arguments);
+        poll("the floor is raised", async || {
+            let raise = ["raise-floor", "--above", "11000000000000000"];
+            let output = cluster.run_command(&raise).await;
+            output.status.success().then_some(())
+        })
+        .await;
         Self::new(language, &cluster.endpoints(), cluster).await
     }
 
