@@ -51,7 +51,7 @@ fn delay_status(node: &FakeNode) -> Arc<Notify> {
     signal
 }
 
-/// Makes `node` a cluster of its own, whose tokens are high enough to replace the first one.
+/// Turns `node` into a second cluster, whose tokens are high enough to replace the first one.
 fn secede(node: &FakeNode) {
     let address = node.address.clone();
     node.configure(|node| {
