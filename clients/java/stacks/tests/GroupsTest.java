@@ -103,13 +103,13 @@ class GroupsTest {
   @ParameterizedTest
   @ValueSource(
       strings = {"mariadb", "mysql", "mariadb&useAffectedRows=true&useServerPrepStmts=true"})
-  void onlyTheStartOfTheGuardsOwnTransactionTakesOneStatement(String driver) throws Exception {
+  void upToAThousandMarksTakeThreeStatements(String driver) throws Exception {
     open(driver);
-    assertEquals(2, statementsOfBlock(TEN));
-    assertEquals(1, statementsOfBlock(FencingTokens.of(TEN, TEN)));
-    assertEquals(1, statementsOfBlock(numbered(1, 6)));
+    assertEquals(3, statementsOfBlock(TEN));
+    assertEquals(3, statementsOfBlock(FencingTokens.of(TEN, TEN)));
+    assertEquals(3, statementsOfBlock(numbered(1, 6)));
     FencingTokens thousand = numbered(1_000, 6);
-    assertEquals(2, statementsOfBlock(thousand));
+    assertEquals(3, statementsOfBlock(thousand));
     guard.fenced(
         pool,
         thousand,
@@ -131,7 +131,7 @@ class GroupsTest {
 
   @ParameterizedTest
   @ValueSource(strings = {"mariadb", "mysql"})
-  void sessionsOwnTransactionTakesOneStatement(String driver) throws Exception {
+  void sessionsOwnTransactionTakesThreeStatements(String driver) throws Exception {
     open(driver);
     database.deposit(TEN);
     try (SessionFactory factory = sessions();
@@ -140,7 +140,7 @@ class GroupsTest {
       long after =
           new JpaGuard()
               .fencedCall(session, TEN, () -> session.doReturningWork(GroupsTest::statements));
-      assertEquals(1, after - before);
+      assertEquals(3, after - before);
     }
   }
 

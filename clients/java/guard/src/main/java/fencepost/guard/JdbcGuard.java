@@ -101,13 +101,9 @@ public final class JdbcGuard {
    * failure, the connection refuses writes until you end the transaction, except in SQLite and H2.
    */
   public void raiseMark(Connection connection, FencingTokens tokens) throws SQLException {
-    raise(required("connection", connection), tokens, false);
-  }
-
-  private void raise(Connection connection, FencingTokens tokens, boolean justBegun)
-      throws SQLException {
+    required("connection", connection);
     try {
-      table.raise(connection, table.prepare(tokens), 0, justBegun);
+      table.raise(connection, table.prepare(tokens), 0);
     } catch (SQLException | RuntimeException e) {
       refuse(connection, e);
       throw e;
@@ -127,7 +123,7 @@ public final class JdbcGuard {
     required("block", block);
     return connection -> {
       JdbcTransaction transaction = JdbcTransaction.find(connection);
-      raise(connection, tokens, transaction.takeJustBegun());
+      raiseMark(connection, tokens);
       transaction.watch();
       return block.call(connection);
     };

@@ -18,7 +18,6 @@ final class JdbcTransaction {
   /** The connection as blocks see it. */
   private final Connection handle;
 
-  private boolean justBegun;
   private boolean watched;
   private volatile Exception refusal;
   private volatile boolean finished;
@@ -51,8 +50,6 @@ final class JdbcTransaction {
       DataSource source, Connection connection, JdbcGuard.Call<T, E> block) throws SQLException, E {
     boolean autoCommit = connection.getAutoCommit();
     var transaction = new JdbcTransaction(source, connection);
-    // With auto-commit off, a pool or an earlier user may have left a transaction open.
-    transaction.justBegun = autoCommit;
     T result;
     INNERMOST.set(transaction);
     try {
@@ -88,13 +85,6 @@ final class JdbcTransaction {
     if (refusal instanceof RuntimeException e) {
       throw e;
     }
-    return result;
-  }
-
-  /** Returns whether no statement has run in the transaction. Only the first call can say so. */
-  boolean takeJustBegun() {
-    boolean result = justBegun;
-    justBegun = false;
     return result;
   }
 

@@ -4,7 +4,6 @@ import static fencepost.guard.InvalidArgumentException.required;
 
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityTransaction;
-import java.sql.Connection;
 import org.hibernate.engine.spi.SessionImplementor;
 
 /**
@@ -55,7 +54,7 @@ public final class JpaGuard {
     SessionImplementor session = sessionOf(entityManager);
     SessionMarks marks = SessionMarks.of(session);
     if (session.accessTransaction().isActive()) {
-      marks.raise(session, table, tokens, false);
+      marks.raise(session, table, tokens);
       return marks.runBlock(session, block);
     }
     EntityTransaction transaction;
@@ -64,10 +63,9 @@ public final class JpaGuard {
     } catch (IllegalStateException e) {
       throw managedElsewhere(e);
     }
-    boolean beginsEmpty = beginsEmpty(session);
     transaction.begin();
     try {
-      marks.raise(session, table, tokens, beginsEmpty);
+      marks.raise(session, table, tokens);
       session.doWork(Transactions::watch);
       T result = marks.runBlock(session, block);
       // Hibernate's commit would roll back without an error.
@@ -94,16 +92,7 @@ public final class JpaGuard {
   /** Raises the marks in the active transaction, which protects the rest of it. */
   public void raiseMark(EntityManager entityManager, FencingTokens tokens) {
     SessionImplementor session = sessionOf(entityManager);
-    SessionMarks.of(session).raise(session, table, tokens, false);
-  }
-
-  /**
-   * Returns whether the session's next transaction begins without a statement. With auto-commit
-   * off, it includes earlier reads. An application's interceptor can read when it begins.
-   */
-  private static boolean beginsEmpty(SessionImplementor session) {
-    return session.getInterceptor().getClass().getName().startsWith("org.hibernate.")
-        && session.doReturningWork(Connection::getAutoCommit);
+    SessionMarks.of(session).raise(session, table, tokens);
   }
 
   private static SessionImplementor sessionOf(EntityManager entityManager) {

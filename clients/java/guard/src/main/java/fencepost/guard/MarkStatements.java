@@ -36,12 +36,11 @@ record MarkStatements(
           + " VALUES (presented.resource, presented.issuer, presented.token)";
   private static final String READ = "SELECT issuer, token FROM {table} WHERE resource = ?";
 
-  void raise(List<Sequencer> tokens, boolean justBegun) throws SQLException {
+  void raise(List<Sequencer> tokens) throws SQLException {
     List<List<Sequencer>> batches = split(tokens);
     Optional<Sequencer> refused =
         dialect.isMySql()
-            ? new MySqlMarks(connection, dialect.quoted(table), timeoutSeconds)
-                .raise(batches, justBegun)
+            ? new MySqlMarks(connection, dialect.quoted(table), timeoutSeconds).raise(batches)
             : upsertEach(batches);
     if (refused.isPresent()) {
       explainRefusal(refused.get(), RefusedResource.of(refused.get(), tokens));

@@ -91,10 +91,8 @@ public final class MarksTable {
    * committing.
    *
    * @param timeoutSeconds the limit of each statement, if it is positive
-   * @param justBegun whether the guard has itself begun the transaction, and is certain that no
-   *     statement has run in it
    */
-  void raise(Connection connection, List<Sequencer> prepared, int timeoutSeconds, boolean justBegun)
+  void raise(Connection connection, List<Sequencer> prepared, int timeoutSeconds)
       throws SQLException {
     MarksDialect dialect = MarksDialect.of(connection);
     if (connection.getAutoCommit()) {
@@ -110,7 +108,7 @@ public final class MarksTable {
               + " of a fenced transaction even if its token is now stale");
     }
     try {
-      new MarkStatements(connection, dialect, name, timeoutSeconds).raise(prepared, justBegun);
+      new MarkStatements(connection, dialect, name, timeoutSeconds).raise(prepared);
     } catch (SQLException e) {
       if (dialect.isMissingTable(e)) {
         throw new MissingTableException(name, dialect.migration(name), e);

@@ -25,8 +25,8 @@ import java.util.function.ToLongFunction;
  * drivers neither fetch nor throw this warning.
  */
 record MySqlMarks(Connection connection, String quotedTable, int timeoutSeconds) {
-  private static final String ADMITS = "issuer = VALUES(issuer) AND token <= VALUES(token)";
-  private static final String ADMITS_SNAPSHOT = ADMITS + " AND admissions = VALUES(admissions)";
+  private static final String ADMITS =
+      "issuer = VALUES(issuer) AND token <= VALUES(token) AND admissions = VALUES(admissions)";
 
   /** The admissions of a mark that the snapshot lacks. No row has this number. */
   private static final long UNSEEN = Long.MAX_VALUE;
@@ -37,17 +37,13 @@ record MySqlMarks(Connection connection, String quotedTable, int timeoutSeconds)
   private static final int NO_SUCH_INDEX = 1176;
   private static final int OVERFLOW = 1690;
 
-  private enum Outcome {
-    RAISED,
-    REFUSED,
-    UNPROVEN
-  }
-
-  /** Returns the first token that is refused. No batch has a resource twice. */
-  Optional<Sequencer> raise(List<List<Sequencer>> batches, boolean justBegun) throws SQLException {
-    if (justBegun && batches.size() == 1 && raiseWithoutSnapshot(batches.get(0))) {
-      return Optional.empty();
-    }
+  /**
+   * Returns the first token that is refused. No batch has a resource twice.
+   *
+   * <p>Even a transaction that the guard has just begun can have an old snapshot: a pooled
+   * connection may hide an open transaction, and a trigger or the server may take one early.
+   */
+  Optional<Sequencer> raise(List<List<Sequencer>> batches) throws SQLException {
     // The first read takes the snapshot. It would grow old during the wait for a later mark.
     for (List<Sequencer> batch : batches) {
       insert(batch, token -> "0, 0", "resource = resource");
@@ -61,24 +57,10 @@ record MySqlMarks(Connection connection, String quotedTable, int timeoutSeconds)
     return Optional.empty();
   }
 
-  /** This would not notice an old snapshot, and does not say which token is refused. */
-  private boolean raiseWithoutSnapshot(List<Sequencer> batch) throws SQLException {
-    Outcome outcome = raiseAll(batch, ADMITS, token -> 0);
-    if (outcome == Outcome.UNPROVEN) {
-      // A new mark needs this second statement, because a required fence notes only updates.
-      outcome = raiseAll(batch, ADMITS, token -> 0);
-    }
-    if (outcome == Outcome.REFUSED && batch.size() > 1) {
-      // The failure has unlocked the new rows. Locking them after later ones could deadlock.
-      update("ROLLBACK AND CHAIN");
-    }
-    return outcome == Outcome.RAISED;
-  }
-
   /** Also refuses a token if its mark has admitted another transaction since the snapshot. */
   private Optional<Sequencer> raiseLocked(List<Sequencer> batch) throws SQLException {
     try {
-      if (raiseAll(batch, ADMITS_SNAPSHOT, readAdmissions(batch)) == Outcome.RAISED) {
+      if (raiseAll(batch, readAdmissions(batch))) {
         return Optional.empty();
       }
     } catch (SQLException e) {
@@ -100,22 +82,21 @@ record MySqlMarks(Connection connection, String quotedTable, int timeoutSeconds)
    * The row count cannot show a refusal: with system versioning, or a trigger that sets a
    * timestamp, a refused row counts as changed.
    */
-  private Outcome raiseAll(
-      List<Sequencer> batch, String condition, ToLongFunction<Sequencer> admissions)
+  private boolean raiseAll(List<Sequencer> batch, ToLongFunction<Sequencer> admissions)
       throws SQLException {
     String changes =
         "token = IF(%1$s, VALUES(token), token), admissions = admissions + SIGN(~0 + IF(%1$s, 0, 1))"
-            .formatted(condition);
+            .formatted(ADMITS);
     try {
       int count =
           insert(batch, token -> token.token() + ", " + admissions.applyAsLong(token), changes);
       // A new row counts 1, and an updated one 2, or 3 with system versioning.
-      return count >= 2 * batch.size() ? Outcome.RAISED : Outcome.UNPROVEN;
+      return count >= 2 * batch.size();
     } catch (SQLException e) {
       if (e.getErrorCode() != OVERFLOW) {
         throw e;
       }
-      return Outcome.REFUSED;
+      return false;
     }
   }
 

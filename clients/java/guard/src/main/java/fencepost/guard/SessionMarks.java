@@ -40,8 +40,7 @@ final class SessionMarks implements SessionEventListener {
         .get();
   }
 
-  void raise(
-      SessionImplementor session, MarksTable table, FencingTokens tokens, boolean justBegun) {
+  void raise(SessionImplementor session, MarksTable table, FencingTokens tokens) {
     if (!session.accessTransaction().isActive()) {
       throw new TransactionMisuseException(
           "no transaction is active, so the mark would protect nothing: begin one, or call fenced");
@@ -54,7 +53,7 @@ final class SessionMarks implements SessionEventListener {
       List<Sequencer> prepared = table.prepare(tokens);
       int timeout = session.getJdbcCoordinator().determineRemainingTransactionTimeOutPeriod();
       // Unlike a native query, doWork does not flush.
-      session.doWork(connection -> table.raise(connection, prepared, timeout, justBegun));
+      session.doWork(connection -> table.raise(connection, prepared, timeout));
       boolean firstMark = locked.isEmpty();
       // No other holder can have written while this transaction had the marks locked.
       if (locked.addAll(table.keys(prepared))) {

@@ -25,7 +25,7 @@ final class SpringJdbcResource implements SpringResource {
 
   @Override
   public void raise(MarksTable table, List<Sequencer> prepared) {
-    run(connection -> table.raise(connection, prepared, 0, false));
+    run(connection -> table.raise(connection, prepared, 0));
   }
 
   @Override

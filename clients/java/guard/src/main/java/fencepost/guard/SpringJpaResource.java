@@ -22,7 +22,7 @@ record SpringJpaResource(EntityManagerFactory factory) implements SpringResource
 
   @Override
   public void raise(MarksTable table, List<Sequencer> prepared) {
-    withSession(session -> SessionMarks.of(session).raise(session, table, () -> prepared, false));
+    withSession(session -> SessionMarks.of(session).raise(session, table, () -> prepared));
   }
 
   @Override

@@ -7,9 +7,6 @@ import java.util.List;
  * needs other libraries, whose types must stay out of {@link SpringGuard}.
  */
 interface SpringResource {
-  /**
-   * Assumes that the transaction may have read: managers and their listeners can run statements.
-   */
   void raise(MarksTable table, List<Sequencer> prepared);
 
   /** Runs statements on the transaction's connection. */
