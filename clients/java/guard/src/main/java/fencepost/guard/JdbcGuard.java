@@ -122,9 +122,7 @@ public final class JdbcGuard {
   private <T, E extends Exception> Call<T, E> raisingFirst(FencingTokens tokens, Call<T, E> block) {
     required("block", block);
     return connection -> {
-      JdbcTransaction transaction = JdbcTransaction.find(connection);
       raiseMark(connection, tokens);
-      transaction.watch();
       return block.call(connection);
     };
   }

@@ -18,7 +18,6 @@ final class JdbcTransaction {
   /** The connection as blocks see it. */
   private final Connection handle;
 
-  private boolean watched;
   private volatile Exception refusal;
   private volatile boolean finished;
 
@@ -54,6 +53,7 @@ final class JdbcTransaction {
     INNERMOST.set(transaction);
     try {
       connection.setAutoCommit(false);
+      Transactions.watch(connection);
       result = transaction.join(block);
       Transactions.checkIntact(connection);
       connection.commit();
@@ -86,14 +86,6 @@ final class JdbcTransaction {
       throw e;
     }
     return result;
-  }
-
-  /** Called after a block has raised its marks. */
-  void watch() throws SQLException {
-    if (!watched) {
-      watched = true;
-      Transactions.watch(connection);
-    }
   }
 
   void refuse(Exception error) {

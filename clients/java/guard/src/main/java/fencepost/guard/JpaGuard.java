@@ -65,8 +65,8 @@ public final class JpaGuard {
     }
     transaction.begin();
     try {
-      marks.raise(session, table, tokens);
       session.doWork(Transactions::watch);
+      marks.raise(session, table, tokens);
       T result = marks.runBlock(session, block);
       // Hibernate's commit would roll back without an error.
       if (transaction.getRollbackOnly()) {

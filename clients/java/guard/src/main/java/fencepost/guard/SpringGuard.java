@@ -128,6 +128,7 @@ public final class SpringGuard {
       checkTransaction(status, onlyMark);
       List<Sequencer> prepared = table.prepare(tokens);
       marks.lock(table.keys(prepared));
+      marks.watch();
       resource.raise(table, prepared);
       return marks;
     } catch (RuntimeException e) {

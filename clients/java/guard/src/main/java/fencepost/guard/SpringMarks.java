@@ -82,11 +82,15 @@ final class SpringMarks implements TransactionSynchronization {
     keys.forEach(key -> lockedAt.putIfAbsent(key, now));
   }
 
-  /** The rest of the transaction relies on the last raise. */
-  void protectRest() {
+  /** Runs before a raise. If code relies on an earlier one, its savepoint must stay in place. */
+  void watch() {
     if (neededAt == 0) {
       resource.run(Transactions::watch);
     }
+  }
+
+  /** The rest of the transaction relies on the last raise. */
+  void protectRest() {
     neededAt = ++now;
   }
 

@@ -45,7 +45,11 @@ final class Transactions {
     }
   }
 
-  /** Prepares {@link #checkIntact}, after a mark was raised. */
+  /**
+   * Prepares {@link #checkIntact}. Call it before the mark is raised: with several primaries, a
+   * savepoint can make MySQL forget to report that it has rolled the mark back. Never roll back to
+   * this savepoint, which would undo the mark.
+   */
   static void watch(Connection connection) throws SQLException {
     if (MarksDialect.of(connection).isMySql()) {
       execute(connection, "SAVEPOINT fencepost_block");
