@@ -48,7 +48,6 @@ pub(crate) struct Attempts {
     /// The limit for the timeout of the first attempt.
     patience: Duration,
     is_new_work: bool,
-    pub(crate) is_administrative: bool,
     /// The next attempt needs a retry from the budget.
     pub(crate) needs_budget: bool,
     has_skipped_budget: bool,
@@ -95,7 +94,6 @@ impl Attempts {
             deadline: now.plus(timeout),
             patience: Duration::MAX,
             is_new_work: false,
-            is_administrative: false,
             needs_budget: false,
             has_skipped_budget: false,
             first_failure: None,

@@ -6,13 +6,7 @@
 //!
 //! A client with a configured cluster id cannot choose the wrong cluster, so it calls the leader as soon as one
 //! endpoint has named it. It still compares the other responses.
-//!
-//! Any other client does the same once a majority of its endpoints has answered as voters of one cluster, whose members
-//! advertise all endpoints. Clients that reach the same machines therefore choose the same cluster, whatever the order of
-//! their lists. A second cluster at a remaining address may be found only after a grant, so the client warns of it.
-//! A cluster that appears later is treated as without a majority: it replaces this one, or stops all calls.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -25,7 +19,6 @@ use super::address::Address;
 use super::attempts::{AttemptError, Attempts};
 use super::error::{Cause, Error, ErrorKind, NextStep};
 use super::known_cluster::{ClusterConflict, ClusterMismatch, Succession};
-use super::members::advertised_voter;
 use super::method::{Method, Release, Renew, ShowStatus, Withdraw};
 use super::shared::Shared;
 
@@ -36,14 +29,11 @@ const GRACE: Duration = Duration::from_millis(200);
 /// Slow endpoints get at most this many times the timeout of an attempt.
 const TIMEOUT_FACTOR_MAX: u32 = 16;
 
-/// Has the id of the node that has answered, if that counts toward a majority.
-type Probe = Result<Option<u64>, AttemptError>;
+type Probe = Result<StatusResponse, AttemptError>;
 
 /// What the response of one endpoint says about the cluster.
 enum ProbeResult {
-    InCluster {
-        voter: Option<u64>,
-    },
+    InCluster,
     /// The node is not part of a cluster yet.
     Forming(Cause),
     /// The node does not let this client do anything.
@@ -58,25 +48,14 @@ impl Shared {
     /// Returns once the next attempt may be sent.
     pub(crate) async fn verify(self: &Arc<Self>, attempts: &mut Attempts) -> Result<(), Error> {
         self.choose_cluster(attempts).await?;
-        if self.must_wait_for_grace(attempts) {
+        let goes_to_leader = || attempts.count == 0 && self.view().router.leader().is_some();
+        if self.options.cluster.is_some() && !goes_to_leader() {
+            // The attempt may go to an endpoint that has not answered yet. Another cluster would obey it.
             let limit = GRACE.min(attempts.remaining(self.clock.now()));
             drop(tokio::time::timeout(limit, self.grace.lock()).await);
-            self.choose_cluster(attempts).await?;
+            self.is_verified(attempts)?;
         }
         Ok(())
-    }
-
-    /// Returns whether the next attempt needs the answers for which the client has not waited when it chose its cluster.
-    fn must_wait_for_grace(&self, attempts: &Attempts) -> bool {
-        let view = self.view();
-        // Any other attempt may go to an endpoint that has not answered yet. Another cluster would obey it.
-        let goes_to_leader = attempts.count == 0 && view.router.leader().is_some();
-        match (self.options.cluster, view.majority_at) {
-            (Some(_), _) => !goes_to_leader,
-            // The operator may mean the cluster of the minority.
-            (None, Some(_)) => !goes_to_leader || attempts.is_administrative,
-            (None, None) => false,
-        }
     }
 
     /// Returns once all endpoints that have answered are known to belong to one cluster.
@@ -104,13 +83,13 @@ impl Shared {
         Ok(())
     }
 
-    /// Fails if the endpoints certainly belong to different clusters. A client that has not waited for all of them may
-    /// learn that after its first grant, so it still keeps and returns the locks that it has.
+    /// Fails if the endpoints certainly belong to different clusters. A client with a configured cluster may learn that
+    /// after its first grant, so it still keeps and returns the locks that it has.
     fn is_verified(&self, attempts: &Attempts) -> Result<bool, Error> {
         let conflict = self.view().conflict.clone();
         let is_verified = self.verified.load(Ordering::Acquire);
         let is_maintenance = || {
-            (self.options.cluster.is_some() || self.view().majority_at.is_some())
+            self.options.cluster.is_some()
                 && [Renew::NAME, Release::NAME, Withdraw::NAME].contains(&attempts.operation)
         };
         match conflict {
@@ -146,13 +125,11 @@ impl Shared {
                 view.member_lists.forget_cluster();
                 view.cluster = Some(new);
                 view.conflict = None;
-                view.majority_at = None;
                 self.lowest_token.send_replace(above);
                 Ok(true)
             }
             Some(Succession::Conflict) => {
                 view.conflict = Some(ClusterConflict::Certain(other));
-                view.majority_at = None;
                 Ok(true)
             }
             Some(Succession::Undecided) | None => {
@@ -228,13 +205,13 @@ impl Shared {
         }
         while let Some(probe) = probes.join_next().await {
             match self.record_probe(attempts, probe)? {
-                ProbeResult::InCluster { .. } if self.options.cluster.is_some() => {
+                ProbeResult::InCluster if self.options.cluster.is_some() => {
                     self.start_grace(probes);
                     return Ok(true);
                 }
-                ProbeResult::InCluster { voter } => {
-                    self.wait_for_others(attempts, probes, voter).await?;
-                    return Ok(true);
+                ProbeResult::InCluster => {
+                    let record = |probe| self.record_probe(attempts, probe).map(drop);
+                    return record_during_grace(probes, record).await.map(|()| true);
                 }
                 ProbeResult::Forming(cause) => forming = Some(cause),
                 ProbeResult::Denied => is_denied = true,
@@ -274,53 +251,14 @@ impl Shared {
         self.connections.fit_handshakes(address, Duration::ZERO);
         let status = status?;
         self.learn_members(address, &status);
-        let view = self.view();
-        Ok(advertised_voter(&status, address, view.router.configured()))
-    }
-
-    /// One endpoint belongs to a cluster. Waits for the others as long as [`GRACE`] allows, or until a majority has answered.
-    async fn wait_for_others(
-        &self,
-        attempts: &mut Attempts,
-        mut probes: JoinSet<Probe>,
-        first_voter: Option<u64>,
-    ) -> Result<(), Error> {
-        let mut voters: BTreeSet<u64> = first_voter.into_iter().collect();
-        let has_majority = async {
-            while let Some(probe) = probes.join_next().await {
-                if let ProbeResult::InCluster { voter } = self.record_probe(attempts, probe)? {
-                    voters.extend(voter);
-                }
-                if !probes.is_empty() && self.accept_majority(voters.len()) {
-                    return Ok(true);
-                }
-            }
-            Ok(false)
-        };
-        let has_majority = tokio::time::timeout(GRACE, has_majority).await;
-        match has_majority {
-            Ok(Ok(true)) => self.start_grace(probes),
-            // The task of each later answer compares it with the first.
-            _ => probes.detach_all(),
-        }
-        has_majority.unwrap_or(Ok(false)).map(drop)
-    }
-
-    /// Chooses the known cluster if this many `voters` are a majority of the endpoints, and no other cluster has answered.
-    fn accept_majority(&self, voters: usize) -> bool {
-        let mut view = self.view();
-        let is_majority = voters > view.router.configured().len() / 2 && view.conflict.is_none();
-        view.majority_at = is_majority.then(|| self.clock.now());
-        is_majority
+        Ok(status)
     }
 
     /// Gives the other endpoints their grace in the background.
-    fn start_grace(&self, mut probes: JoinSet<Probe>) {
+    fn start_grace(&self, probes: JoinSet<Probe>) {
         let grace = Arc::clone(&self.grace).try_lock_owned();
         tokio::spawn(async move {
-            let answers = async { while probes.join_next().await.is_some() {} };
-            let _ = tokio::time::timeout(GRACE, answers).await;
-            probes.detach_all();
+            let _ = record_during_grace(probes, |_| Ok(())).await;
             drop(grace);
         });
     }
@@ -334,7 +272,7 @@ impl Shared {
             return Ok(ProbeResult::Unknown);
         };
         match answer {
-            Ok(voter) => Ok(ProbeResult::InCluster { voter }),
+            Ok(_) => Ok(ProbeResult::InCluster),
             Err(AttemptError { cause, next, .. }) => {
                 attempts.record_cause(cause.clone());
                 match (next, cause) {
@@ -354,4 +292,21 @@ impl Shared {
             }
         }
     }
+}
+
+/// One endpoint belongs to a cluster. Passes the probes of the others to `record` for as long as [`GRACE`] allows.
+async fn record_during_grace(
+    mut probes: JoinSet<Probe>,
+    mut record: impl FnMut(Result<Probe, JoinError>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let remaining = async {
+        while let Some(probe) = probes.join_next().await {
+            record(probe)?;
+        }
+        Ok(())
+    };
+    let result = tokio::time::timeout(GRACE, remaining).await;
+    // The task of each later answer compares it with the first.
+    probes.detach_all();
+    result.unwrap_or(Ok(()))
 }

@@ -62,20 +62,6 @@ fn advertises(member: &Member, address: &Address) -> bool {
     member.client_address.eq_ignore_ascii_case(address.as_str())
 }
 
-/// Returns the id of the node that has sent `status` through `endpoint`, if it is the voter that advertises this address, and
-/// members also advertise all other `endpoints`. Any other address, such as that of a proxy, may well lead to another cluster.
-pub(crate) fn advertised_voter(
-    status: &StatusResponse,
-    endpoint: &Address,
-    endpoints: &[Address],
-) -> Option<u64> {
-    let (node_id, members) = (status.header.as_ref()?.node_id, &status.members);
-    let sender = members.iter().find(|member| member.node_id == node_id)?;
-    let is_advertised = |address| members.iter().any(|member| advertises(member, address));
-    (sender.voter && advertises(sender, endpoint) && endpoints.iter().all(is_advertised))
-        .then_some(node_id)
-}
-
 impl MemberLists {
     /// Accepts any next list, because the cluster was replaced by another one.
     pub(crate) fn forget_cluster(&mut self) {

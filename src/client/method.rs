@@ -42,8 +42,6 @@ pub(crate) trait Method {
     const IS_URGENT: bool = false;
     /// A response shows that the node reaches a leader that works.
     const NEEDS_LEADER: bool = true;
-    /// The call is for operators, so a [majority of the endpoints](super::discovery) does not end its wait for the others.
-    const IS_ADMINISTRATIVE: bool = false;
 
     /// Sends `request` to `address` once, and waits for the response for at most `limit`.
     fn send(
@@ -150,7 +148,7 @@ impl Method for ResumeTicket {
 
 /// Methods with their own RPC: those for operators, and those for guards, which hold no lease.
 macro_rules! calls {
-    ($client:ident, optional = $optional:literal, needs_leader = $needs_leader:literal, administrative = $administrative:literal: $($name:ident = $call:ident($request:ident) -> $response:ident, $policy:ident;)*) => {$(
+    ($client:ident, optional = $optional:literal, needs_leader = $needs_leader:literal: $($name:ident = $call:ident($request:ident) -> $response:ident, $policy:ident;)*) => {$(
         pub(crate) struct $name;
 
         impl Method for $name {
@@ -160,7 +158,6 @@ macro_rules! calls {
             const RETRY_POLICY: RetryPolicy = RetryPolicy::$policy;
             const IS_OPTIONAL: bool = $optional;
             const NEEDS_LEADER: bool = $needs_leader;
-            const IS_ADMINISTRATIVE: bool = $administrative;
 
             async fn send(
                 connections: &Connections,
@@ -186,13 +183,13 @@ macro_rules! calls {
 }
 
 calls! {
-    ClusterClient, optional = false, needs_leader = false, administrative = true:
+    ClusterClient, optional = false, needs_leader = false:
     ShowStatus = status(StatusRequest) -> StatusResponse, ReadOnly;
     WhoAmI = who_am_i(WhoAmIRequest) -> WhoAmIResponse, ReadOnly;
 }
 
 calls! {
-    ClusterClient, optional = false, needs_leader = true, administrative = true:
+    ClusterClient, optional = false, needs_leader = true:
     Revoke = revoke(RevokeRequest) -> RevokeResponse, Idempotent;
     RaiseFloor = raise_floor(RaiseFloorRequest) -> RaiseFloorResponse, Idempotent;
     AddNode = add_node(AddNodeRequest) -> AddNodeResponse, Never;
@@ -205,13 +202,13 @@ calls! {
 
 // Both are safe to repeat, but the leader may first wait for a silent node, for longer than an attempt takes.
 calls! {
-    MembershipClient, optional = false, needs_leader = true, administrative = true:
+    MembershipClient, optional = false, needs_leader = true:
     UpdateNode = update_node(UpdateNodeRequest) -> UpdateNodeResponse, Never;
     ReplaceNode = replace_node(ReplaceNodeRequest) -> ReplaceNodeResponse, Never;
 }
 
 calls! {
-    GuardClient, optional = false, needs_leader = true, administrative = false:
+    GuardClient, optional = false, needs_leader = true:
     Admit = admit(AdmitRequest) -> AdmitResponse, Idempotent;
     // If each token passes once, a second attempt would be refused because of the first.
     AdmitOnce = admit(AdmitRequest) -> AdmitResponse, Never;
@@ -220,7 +217,7 @@ calls! {
 }
 
 calls! {
-    LocksClient, optional = true, needs_leader = true, administrative = false:
+    LocksClient, optional = true, needs_leader = true:
     Describe = describe(DescribeRequest) -> DescribeResponse, ReadOnly;
     ListLocks = list_locks(ListLocksRequest) -> ListLocksResponse, ReadOnly;
     ListContended = list_contended(ListContendedRequest) -> ListContendedResponse, ReadOnly;
@@ -228,6 +225,6 @@ calls! {
 }
 
 calls! {
-    CallersClient, optional = true, needs_leader = true, administrative = true:
+    CallersClient, optional = true, needs_leader = true:
     ListCallers = list_callers(ListCallersRequest) -> ListCallersResponse, ReadOnly;
 }

@@ -13,7 +13,7 @@ use super::attempts::{AttemptError, RECALL_AGE_MIN};
 use super::clock::BootInstant;
 use super::credentials::tls::tls_failure;
 use super::error::{Cause, ErrorKind, NextStep, is_outcome_unknown, is_recall, next_step};
-use super::known_cluster::{self, ClusterConflict, ClusterMismatch, HeaderError};
+use super::known_cluster::{self, ClusterConflict, HeaderError};
 use super::pipeline::SILENT;
 use super::router::Router;
 use super::shared::{ClusterView, Shared};
@@ -34,7 +34,6 @@ impl Shared {
         now: BootInstant,
     ) -> Result<(), AttemptError> {
         let mut view = self.view();
-        let is_pinned = self.options.cluster.is_some() || view.is_pinned_by_majority(sent);
         let ClusterView {
             router,
             cluster,
@@ -91,7 +90,7 @@ impl Shared {
             HeaderError::OtherCluster(_) if router.distrust(&address) => {
                 other_cluster(NextStep::TryNextNode)
             }
-            HeaderError::OtherCluster(other) if !is_pinned => {
+            HeaderError::OtherCluster(other) if self.options.cluster.is_none() => {
                 // The next step of the call finds out whether it has replaced the known cluster.
                 if conflict.is_none() {
                     *conflict = Some(ClusterConflict::Suspected(other));
@@ -100,25 +99,11 @@ impl Shared {
             }
             HeaderError::OtherCluster(other) => {
                 router.skip(&address, now);
-                self.record_conflict(conflict, &other);
+                *conflict = Some(ClusterConflict::Certain(other.clone()));
                 other_cluster(NextStep::Fail(ErrorKind::ClusterMismatch(other)))
             }
             HeaderError::Malformed(detail) => broken(detail, NextStep::Fail(ErrorKind::BadAnswer)),
         })
-    }
-
-    /// A client that has chosen by a majority may have a lock already, and make no further call that fails. So it warns.
-    fn record_conflict(&self, conflict: &mut Option<ClusterConflict>, other: &ClusterMismatch) {
-        let earlier = conflict.replace(ClusterConflict::Certain(Box::new(other.clone())));
-        if earlier.is_none() && self.options.cluster.is_none() {
-            let mismatch = other.to_string();
-            self.log.write(move || {
-                tracing::warn!(
-                    mismatch,
-                    "a second cluster has answered, and may grant the same locks"
-                );
-            });
-        }
     }
 
     pub(crate) fn timed_out(

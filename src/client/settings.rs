@@ -97,8 +97,7 @@ impl Options {
     /// new one that replaces it after a loss of all disks.
     /// It then cannot notice that its endpoints belong to two clusters while all nodes of one of them are down.
     ///
-    /// With this option, the first call does not wait up to 200 ms for an endpoint that is far or off. Without it, a call
-    /// for a lock skips that wait only if all endpoints are addresses that the members advertise, and a majority answers.
+    /// With this option, the first call does not wait up to 200 ms for an endpoint that is far or off.
     #[must_use]
     pub fn cluster(mut self, cluster: ClusterId) -> Self {
         self.cluster = Some(cluster);

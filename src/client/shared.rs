@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::attempts::Attempts;
 use super::cleanup::Cleanup;
-use super::clock::{BootInstant, Clock};
+use super::clock::Clock;
 use super::connections::Connections;
 use super::error::{Cause, Error, ErrorKind};
 use super::events::EventQueue;
@@ -37,7 +37,7 @@ pub(crate) struct Shared {
     pub(crate) verified: AtomicBool,
     /// One task verifies the endpoints while the others wait.
     pub(crate) verifying: tokio::sync::Mutex<()>,
-    /// Locked while a client that has chosen its cluster early compares the other endpoints in the background.
+    /// Locked while a client with a configured cluster records the other endpoints in the background.
     pub(crate) grace: Arc<tokio::sync::Mutex<()>>,
     pub(crate) member_reads: MemberReads,
     pub(crate) cleanup: Cleanup,
@@ -60,20 +60,9 @@ pub(crate) struct ClusterView {
     pub(crate) cluster: Option<KnownCluster>,
     /// Set when the endpoints belong to different clusters.
     pub(crate) conflict: Option<ClusterConflict>,
-    /// When the client chose its cluster by a majority of the endpoints, if it has not waited for the others.
-    pub(crate) majority_at: Option<BootInstant>,
     pub(crate) member_lists: MemberLists,
     pub(crate) slow_nodes: SlowNodes,
     pub(crate) retry_budget: RetryBudget,
-}
-
-impl ClusterView {
-    /// Returns whether the client has chosen its cluster by a majority, and another one that answers an attempt which was
-    /// `sent` cannot be its replacement. That is so if both have answered side by side.
-    pub(crate) fn is_pinned_by_majority(&self, sent: BootInstant) -> bool {
-        let is_certain = matches!(self.conflict, Some(ClusterConflict::Certain(_)));
-        self.majority_at.is_some_and(|at| sent <= at || is_certain)
-    }
 }
 
 impl Shared {
@@ -107,7 +96,6 @@ impl Shared {
                 router,
                 cluster: None,
                 conflict: None,
-                majority_at: None,
                 member_lists: MemberLists::default(),
                 slow_nodes,
                 retry_budget: RetryBudget::new(),
@@ -128,9 +116,8 @@ impl Shared {
     }
 
     pub(crate) fn attempts_for<M: Method>(&self, timeout: Duration) -> Attempts {
-        let mut attempts = Attempts::new(M::NAME, M::RETRY_POLICY, self.clock.now(), timeout);
-        attempts.is_administrative = M::IS_ADMINISTRATIVE;
-        attempts.with_new_work(!M::IS_URGENT)
+        Attempts::new(M::NAME, M::RETRY_POLICY, self.clock.now(), timeout)
+            .with_new_work(!M::IS_URGENT)
     }
 
     /// The attempts of an inner call that shares the deadline and the urgency of `attempts`.

@@ -1,10 +1,6 @@
 //! `--follow-members` and its variable, and the warning about outdated endpoints.
 
-use std::sync::Arc;
-
 use fencepost_testing::fake::{Action, FakeNode};
-use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
-use tokio::sync::Notify;
 
 use crate::fake_cluster::FakeCluster;
 use crate::{binary, fencepost, finish};
@@ -45,37 +41,4 @@ async fn hold_warns_once_about_a_silent_endpoint_and_not_about_an_alias() {
         assert_eq!(count, warnings, "{}", run.stderr);
     };
     tokio::join!(check(|| Action::NoAnswer, 1), check(|| Action::Answer, 0));
-}
-
-/// On a busy machine, the call to the second cluster may time out before its answer.
-#[tokio::test]
-async fn hold_warns_of_a_second_cluster_that_answers_after_its_grant() {
-    let run = eventually("a hold that starts", TIMEOUT, async || {
-        let (cluster, signal) = (FakeCluster::start(3).await, Arc::new(Notify::new()));
-        let answer = Arc::clone(&signal);
-        cluster.node(3).configure(|node| {
-            node.cluster = 2;
-            node.script =
-                Box::new(move |_, _| Action::After(Arc::clone(&answer), Box::new(Action::Answer)));
-        });
-        let endpoints = [1, 2, 3]
-            .map(|id| cluster.node(id).address.clone())
-            .join(",");
-        let hold = [
-            "hold",
-            "jobs",
-            "--endpoints",
-            &endpoints,
-            "--",
-            "sleep",
-            "2",
-        ];
-        let (run, ()) = tokio::join!(fencepost(&hold), async {
-            wait_until("the acquire", || cluster.node(1).count("acquire") > 0).await;
-            signal.notify_one();
-        });
-        (run.code == Some(0) && run.stderr.contains("a second cluster has answered")).then_some(run)
-    })
-    .await;
-    assert_eq!(run.stderr.lines().count(), 1, "{}", run.stderr);
 }

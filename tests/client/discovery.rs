@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use fencepost::grant::ClusterId;
 use fencepost::{Client, ClusterMismatch, Error, ErrorKind, LossReason, Options, ReleaseOutcome};
+use fencepost_proto::v1::Member;
 use fencepost_testing::fake::{Action, FakeNode, client, unused_address};
 use tokio::sync::Notify;
 
@@ -37,6 +38,34 @@ async fn endpoints_of_two_clusters_are_rejected_before_the_first_call() {
         assert!(text.contains(part), "{text}");
     }
     assert_eq!(ours.count("acquire") + theirs.count("acquire"), 0);
+}
+
+/// The majority may be a second cluster, which has taken over the names while the first one still has holders.
+#[tokio::test]
+async fn a_majority_of_the_endpoints_does_not_end_the_wait_for_the_others() {
+    let nodes = [
+        FakeNode::start(|_, _| Action::Answer).await,
+        FakeNode::start(|_, _| Action::Answer).await,
+        FakeNode::start(|_, _| Action::NoAnswer).await,
+    ];
+    let member = |(node, node_id): (&FakeNode, u64)| Member {
+        node_id,
+        client_address: node.address.clone(),
+        voter: true,
+        ..Member::default()
+    };
+    let members: Vec<_> = nodes.iter().zip(1..).map(member).collect();
+    for (node, node_id) in nodes.iter().zip(1..) {
+        node.configure(|node| {
+            node.node_id = node_id;
+            node.members.clone_from(&members);
+            node.leader.clone_from(&nodes[0].address);
+        });
+    }
+    let client = client(&nodes.each_ref().map(|node| &*node.address), LONG_TIMEOUT);
+    let start = Instant::now();
+    acquire_grant(&client).await;
+    assert!(start.elapsed() >= Duration::from_millis(200));
 }
 
 #[tokio::test]

@@ -10,7 +10,6 @@ mod deadlines;
 mod discovery;
 mod effects;
 mod hold;
-mod majority;
 mod members;
 mod one_effect;
 mod pipeline;

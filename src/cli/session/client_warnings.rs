@@ -1,5 +1,5 @@
 //! A command such as `hold` runs for long, and must say if it cannot use a changed certificate or access token, if
-//! no node answers while it waits, or if its endpoints are outdated or lead to a second cluster.
+//! no node answers while it waits, or if its endpoints are outdated.
 
 use std::io::{self, Write};
 use std::thread;
@@ -15,7 +15,6 @@ pub(super) fn start() {
         .with_target("fencepost::call", Level::WARN)
         .with_target("fencepost::credentials", Level::WARN)
         .with_target("fencepost::members", Level::WARN)
-        .with_target("fencepost::response", Level::WARN)
         .with_target("fencepost_tls::reloaded", Level::WARN);
     let lines = fmt::layer()
         .with_ansi(false)

@@ -32,8 +32,8 @@ pub(crate) struct Options {
     #[arg(value_parser = duration::parse_positive, default_value = "10s")]
     pub(crate) timeout: Duration,
 
-    /// Connect only to the cluster with this id, as printed by `fencepost status`
-    /// [default: the first cluster that responds]
+    /// Connect only to the cluster with this id, as printed by `fencepost status`; a node that is far or off
+    /// then does not delay the start of a command [default: the first cluster that responds]
     #[arg(
         long,
         id = "cluster-id",

@@ -89,26 +89,19 @@ fn ordinary_renewals_still_wait_for_the_previous_batch() {
 }
 
 #[test]
-fn the_first_hold_waits_for_no_node_that_is_off() {
+fn with_a_cluster_id_the_first_call_waits_for_no_node_that_is_off() {
     check(instant, |mut script| async move {
         let [leader, _, off] = script.start().await;
         let id = script.status(leader).await.header.unwrap().cluster_id;
         let _off = script.control.impose([Killed(off), PoweredOff(off)]);
         sleep(ms(500)).await;
         let pinned = Options::default().cluster(id.parse().unwrap());
-        for options in [pinned, Options::default()] {
+        for (options, range) in [(pinned, 0..50), (Options::default(), 200..250)] {
             let (client, start) = (script.clients.library_with(options), Instant::now());
             let held = client.hold(&"job".parse().unwrap()).await.unwrap();
             held.release().await.unwrap();
             let took = start.elapsed();
-            assert!(took < ms(50), "{took:?}");
+            assert!(range.contains(&took.as_millis()), "{took:?}");
         }
-        let (operator, start) = (
-            script.clients.library_with(Options::default()),
-            Instant::now(),
-        );
-        operator.status().await.unwrap();
-        let took = start.elapsed();
-        assert!((200..250).contains(&took.as_millis()), "{took:?}");
     });
 }
