@@ -1,5 +1,8 @@
 """The scenario's application in Django."""
 
+import os
+from urllib.parse import urlsplit
+
 import django
 from django.conf import settings
 from django.db import transaction
@@ -19,8 +22,25 @@ if engine == "mysql":
     # Django would change the server's default to READ COMMITTED.
     database["OPTIONS"] = {"isolation_level": None}
 
+
+class ReplicaRouter:
+    """Sends all reads to the replica, and all writes to the primary."""
+
+    def db_for_read(self, model: type, **hints: object) -> str:
+        return "replica"
+
+    def db_for_write(self, model: type, **hints: object) -> str:
+        return "default"
+
+
+databases = {"default": {"ENGINE": f"django.db.backends.{engine}", **database}}
+if replica_url := os.environ.get("REPLICA_URL"):
+    replica = urlsplit(replica_url)
+    databases["replica"] = {**databases["default"], "HOST": replica.hostname, "PORT": replica.port}
+
 settings.configure(
-    DATABASES={"default": {"ENGINE": f"django.db.backends.{engine}", **database}},
+    DATABASES=databases,
+    DATABASE_ROUTERS=[ReplicaRouter()] if replica_url else [],
     INSTALLED_APPS=["fencepost.guard.django"],
 )
 django.setup()

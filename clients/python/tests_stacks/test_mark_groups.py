@@ -87,22 +87,23 @@ def mysql(module: Any, **options: object) -> Stack:
     )
 
 
-# Each stack with its dialect, and with its statements for marks that exist.
-STACKS: dict[str, tuple[Stack, str, int]] = {
-    "psycopg": (partial(with_dbapi, Database.connect), "postgresql", 1),
-    "psycopg2": (partial(with_dbapi, lambda db: psycopg2.connect(db.url())), "postgresql", 1),
-    "asyncpg": (with_asyncpg, "postgresql", 1),
-    "django-postgresql": (with_django, "postgresql", 1),
-    "sqlalchemy-psycopg": (with_sqlalchemy, "postgresql", 1),
-    "sqlalchemy-asyncpg": (with_async_sqlalchemy, "postgresql", 1),
-    "pymysql": (mysql(pymysql, autocommit=True, charset="latin1", sql_mode=""), "mysql", 1),
-    "pymysql-found-rows": (mysql(pymysql, autocommit=True, client_flag=FOUND_ROWS), "mysql", 1),
-    "pymysql-implicit": (mysql(pymysql, cursorclass=pymysql.cursors.SSDictCursor), "mysql", 3),
-    "mysqlclient": (mysql(MySQLdb, autocommit=True), "mysql", 1),
-    "mysqlclient-implicit": (mysql(MySQLdb), "mysql", 3),
-    "django-mysql": (with_django, "mysql", 1),
-    "sqlalchemy-pymysql": (with_sqlalchemy, "mysql", 3),
-    "sqlalchemy-aiomysql": (with_async_sqlalchemy, "mysql", 3),
+STATEMENTS = {"postgresql": 1, "mysql": 3}
+# Each stack with its dialect.
+STACKS: dict[str, tuple[Stack, str]] = {
+    "psycopg": (partial(with_dbapi, Database.connect), "postgresql"),
+    "psycopg2": (partial(with_dbapi, lambda db: psycopg2.connect(db.url())), "postgresql"),
+    "asyncpg": (with_asyncpg, "postgresql"),
+    "django-postgresql": (with_django, "postgresql"),
+    "sqlalchemy-psycopg": (with_sqlalchemy, "postgresql"),
+    "sqlalchemy-asyncpg": (with_async_sqlalchemy, "postgresql"),
+    "pymysql": (mysql(pymysql, autocommit=True, charset="latin1", sql_mode=""), "mysql"),
+    "pymysql-found-rows": (mysql(pymysql, autocommit=True, client_flag=FOUND_ROWS), "mysql"),
+    "pymysql-implicit": (mysql(pymysql, cursorclass=pymysql.cursors.SSDictCursor), "mysql"),
+    "mysqlclient": (mysql(MySQLdb, autocommit=True), "mysql"),
+    "mysqlclient-implicit": (mysql(MySQLdb), "mysql"),
+    "django-mysql": (with_django, "mysql"),
+    "sqlalchemy-pymysql": (with_sqlalchemy, "mysql"),
+    "sqlalchemy-aiomysql": (with_async_sqlalchemy, "mysql"),
 }
 
 
@@ -147,14 +148,11 @@ def statements(db: Database) -> Iterator[Callable[[int], AbstractContextManager[
 
 @stacks()
 def test_statements_do_not_depend_on_the_number_of_locks(
-    db: Database, name: str, run: Any, statements: Any
+    db: Database, run: Any, statements: Any
 ) -> None:
-    usual = STACKS[name][2]
     for size in (1, 10, 1000):
-        with statements(max(usual, 2) if db.dialect == "mysql" else usual):  # Some marks are new.
-            run(group(size, size))
-        for token in (size, size + 1):
-            with statements(usual):
+        for token in (size, size, size + 1):  # The first time, some marks are new.
+            with statements(STATEMENTS[db.dialect]):
                 run(group(size, token))
         assert db.marks() == [size + 1] * size
 
@@ -182,9 +180,9 @@ def test_first_refusal_in_order_is_reported(db: Database, run: Any) -> None:
 
 
 @each_form
-def test_duplicates_cost_nothing(name: str, run: Any, statements: Any) -> None:
+def test_duplicates_cost_nothing(dialect: str, run: Any, statements: Any) -> None:
     run(group(2))
-    with statements(STACKS[name][2]):
+    with statements(STATEMENTS[dialect]):
         run(group(2) * 3)
 
 
@@ -273,6 +271,62 @@ def test_django_notices_an_old_snapshot(
         db.deposit(fence(5))
         with pytest.raises(OldSnapshotError), django.fenced(fence(6)):
             pass
+
+
+@stacks("pymysql", "mysqlclient", "sqlalchemy-pymysql")
+@pytest.mark.parametrize("size", [1, 2])
+def test_snapshot_that_a_trigger_takes_is_checked(db: Database, run: Any, size: int) -> None:
+    db.run(
+        "CREATE TRIGGER t BEFORE INSERT ON fencing_marks FOR EACH ROW"
+        " SELECT COUNT(*) INTO @seen FROM entries"
+    )
+    db.deposit(group(size))
+    with closing(db.connect()) as holder, ThreadPoolExecutor() as threads:
+        with dbapi.fenced(holder, group(size)):
+            waiter = threads.submit(run, group(size, 6))
+            db.wait_for_waiter()
+        with pytest.raises(OldSnapshotError):
+            waiter.result()
+
+
+@only("mysql")
+@pytest.mark.parametrize("size", [1, 2])
+def test_snapshot_that_begin_takes_is_checked(
+    db: Database, monkeypatch: pytest.MonkeyPatch, size: int
+) -> None:
+    def begin_with_snapshot(is_on: bool) -> None:
+        autocommit(is_on)
+        if not is_on:
+            connection.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
+            db.deposit(group(size))
+
+    db.deposit(group(size))
+    with closing(db.connect()) as connection:
+        autocommit = connection.autocommit
+        monkeypatch.setattr(connection, "autocommit", begin_with_snapshot)
+        with pytest.raises(OldSnapshotError), dbapi.fenced(connection, group(size, 6)):
+            pass
+
+
+@only("mysql")
+@pytest.mark.usefixtures("django_databases")
+def test_django_does_not_trust_its_configured_isolation_level(db: Database) -> None:
+    with django_connection.cursor() as cursor:
+        cursor.execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        cursor.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT")
+    db.deposit(fence(5))
+    with pytest.raises(OldSnapshotError), django.fenced(fence(6)):
+        pass
+
+
+@stacks(*(name for name in STACKS if STACKS[name][1] == "mysql"))
+@pytest.mark.usefixtures("statements")
+def test_no_savepoint_follows_the_mark(db: Database, run: Any) -> None:
+    """With several primaries, MySQL can forget a rollback if the next statement is SAVEPOINT."""
+    run(group(1))
+    log = db.run("SELECT argument FROM mysql.general_log")
+    mark = next(index for index, sql in enumerate(log) if "`fencing_marks`" in sql)
+    assert not [sql for sql in log[mark:] if sql.startswith("SAVEPOINT")]
 
 
 @only("mysql")

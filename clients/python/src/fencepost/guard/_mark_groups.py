@@ -7,7 +7,6 @@ mark by itself: that admits an equal token again, and names the first refusal.
 
 import json
 from collections.abc import Iterator, Sequence
-from enum import Enum, auto
 
 from ._cursor import Executor, Steps
 from ._driver_errors import MYSQL_OVERFLOW, code_of
@@ -22,12 +21,6 @@ IF_ADMITTED = (
 )
 
 
-class _Upsert(Enum):
-    ADMITTED = auto()
-    REFUSED = auto()
-    UNPROVEN = auto()
-
-
 def raise_in_postgres(executor: Executor, table: str, fences: Sequence[Fence]) -> Steps[bool]:
     # With one text parameter, all groups and drivers share a statement, and no codec applies.
     rows = [{"resource": f.resource, "issuer": f.issuer, "token": f.token} for f in fences]
@@ -39,21 +32,6 @@ def raise_in_postgres(executor: Executor, table: str, fences: Sequence[Fence]) -
         (json.dumps(rows, ensure_ascii=False),),
     )
     return count == len(fences)
-
-
-def raise_first_in_mysql(executor: Executor, table: str, fences: Sequence[Fence]) -> Steps[bool]:
-    """Does not notice an old snapshot, so it must come first in the transaction."""
-    for batch in _batches(fences):
-        outcome = yield from _upsert(executor, table, batch)
-        if outcome is _Upsert.UNPROVEN:
-            # A new row counts only once, and a required fence notes only updates.
-            outcome = yield from _upsert(executor, table, batch)
-        if outcome is _Upsert.REFUSED:
-            # The failure has unlocked the new rows. Locking them after later ones could deadlock.
-            yield from executor.count("ROLLBACK", ())
-        if outcome is not _Upsert.ADMITTED:
-            return False
-    return True
 
 
 def lock_in_mysql(executor: Executor, table: str, fences: Sequence[Fence]) -> Steps[None]:
@@ -79,18 +57,16 @@ def raise_locked_in_mysql(executor: Executor, table: str, fences: Sequence[Fence
         seen = [int(admissions) for (admissions,) in rows if admissions is not None]
         if len(seen) != len(batch):
             return False
-        if (yield from _upsert(executor, table, batch, seen)) is not _Upsert.ADMITTED:
+        if not (yield from _upsert(executor, table, batch, seen)):
             return False
     return True
 
 
 def _upsert(
-    executor: Executor, table: str, batch: Sequence[Fence], seen: Sequence[int] = ()
-) -> Steps[_Upsert]:
+    executor: Executor, table: str, batch: Sequence[Fence], seen: Sequence[int]
+) -> Steps[bool]:
     """Unlike an UPDATE, an INSERT locks exactly the listed rows, in their order."""
-    admits = "issuer = by_issuer AND token <= with_token"
-    if seen:
-        admits += " AND admissions = seen_admissions"
+    admits = "issuer = by_issuer AND token <= with_token AND admissions = seen_admissions"
     # A refusal overflows, which is an error in every SQL mode. The row count alone is no proof: a
     # trigger or system versioning can change a refused row, which then counts like an admitted one.
     try:
@@ -104,9 +80,9 @@ def _upsert(
     except Exception as error:
         if code_of(error) != MYSQL_OVERFLOW:
             raise
-        return _Upsert.REFUSED
+        return False
     # An updated row counts twice, with or without CLIENT_FOUND_ROWS.
-    return _Upsert.ADMITTED if count == 2 * len(batch) else _Upsert.UNPROVEN
+    return count == 2 * len(batch)
 
 
 def _presented(batch: Sequence[Fence], seen: Sequence[int] = ()) -> str:

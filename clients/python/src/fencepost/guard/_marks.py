@@ -110,11 +110,8 @@ class Marks:
         """Returns the table and the resource of each mark."""
         return {(self._table, fence.resource) for fence in self._fences}
 
-    def raise_all(self, executor: Executor, dialect: str, *, is_new: bool = False) -> Steps[None]:
-        """Raises the marks. After any error, the caller must keep the transaction from a commit.
-
-        `is_new` promises that the transaction has not read anything yet.
-        """
+    def raise_all(self, executor: Executor, dialect: str) -> Steps[None]:
+        """Raises the marks. After an error, the caller must keep the transaction from a commit."""
         for fence in self._fences:
             if self._issuer not in (None, fence.issuer):
                 foreign = ForeignTokenError(str(fence.issuer), str(self._issuer))
@@ -123,7 +120,7 @@ class Marks:
         table = _quote_table(self._table, dialect)
         try:
             if dialect == "mysql":
-                yield from _raise_in_mysql(executor, table, self._fences, is_new)
+                yield from _raise_in_mysql(executor, table, self._fences)
                 return
             is_group = dialect == "postgresql" and _is_group(self._fences)
             if is_group and (yield from groups.raise_in_postgres(executor, table, self._fences)):
@@ -184,16 +181,11 @@ def _raise_at_once(executor: Executor, table: str, fence: Fence) -> Steps[None]:
     raise FencepostError(f"{table} did not store the token; check its triggers and policies")
 
 
-def _raise_in_mysql(
-    executor: Executor, table: str, fences: list[Fence], is_new: bool
-) -> Steps[None]:
-    is_group = _is_group(fences)
-    is_one_step = is_new and (is_group or len(fences) == 1)
-    if is_one_step and (yield from groups.raise_first_in_mysql(executor, table, fences)):
-        return
+def _raise_in_mysql(executor: Executor, table: str, fences: list[Fence]) -> Steps[None]:
+    """Checks the snapshot even in a new transaction: BEGIN or a trigger may have taken it."""
     # The first read begins the snapshot, so all waiting must come before it.
     yield from groups.lock_in_mysql(executor, table, fences)
-    if is_group and (yield from groups.raise_locked_in_mysql(executor, table, fences)):
+    if _is_group(fences) and (yield from groups.raise_locked_in_mysql(executor, table, fences)):
         return
     yield from _raise_each(_raise_locked, executor, table, fences)
 

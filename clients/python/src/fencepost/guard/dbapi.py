@@ -80,12 +80,10 @@ def _block(connection: _C, marks: Marks) -> Iterator[_C]:
         return
     # An error also undoes the writes before the block, so the later ones must not commit alone.
     takes_over = isinstance(driver, Psycopg) and driver.in_transaction()
-    # `has_owner` has asked MySQL, so the transaction below is new.
-    is_new = driver.dialect == "mysql" and driver.autocommits()
     _owned.add(id(connection))
     try:
         with _aborting(driver) if takes_over else nullcontext(), driver.transaction():
-            _raise(driver, marks, is_new=is_new)
+            _raise(driver, marks)
             yield connection
     finally:
         _owned.discard(id(connection))
@@ -106,9 +104,9 @@ async def _ablock(connection: _C, marks: Marks) -> AsyncIterator[_C]:
         yield connection
 
 
-def _raise(driver: Driver, marks: Marks, *, is_new: bool = False) -> None:
+def _raise(driver: Driver, marks: Marks) -> None:
     with closing(driver.connection.cursor()) as cursor:
-        run(marks.raise_all(Session(cursor, driver.dialect), driver.dialect, is_new=is_new))
+        run(marks.raise_all(Session(cursor, driver.dialect), driver.dialect))
 
 
 async def _araise(driver: Driver, marks: Marks) -> None:

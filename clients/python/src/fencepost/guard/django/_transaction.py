@@ -24,7 +24,6 @@ _MIGRATE = (
 )
 _IS_SYNC = "Django has no asynchronous transactions; use `with fenced` inside `sync_to_async`"
 _MANUAL = "the guard needs Django to manage the transaction; turn autocommit on, and use `atomic`"
-_MYSQL_STATUS_IN_TRANSACTION = 1
 
 
 def fenced(
@@ -97,7 +96,7 @@ def _block(alias: str, marks: Marks, unfenced: Collection[str]) -> Iterator[None
     with atomic, _writing_only_to([alias, *unfenced]):
         # An error of the database, such as a lock timeout, undoes only this block.
         with _aborting(connection, FencepostError):
-            _raise(connection, marks, is_new=_is_new(connection))
+            _raise(connection, marks)
         yield
         # Both Django and PostgreSQL would roll back without an error.
         if begins and (connection.needs_rollback or _has_failed(connection)):
@@ -140,22 +139,11 @@ def _has_failed(connection: Any) -> bool:
     return bool(is_postgres and connection.connection.info.transaction_status == IN_ERROR)
 
 
-def _is_new(connection: Any) -> bool:
-    """Returns whether the block that was just entered has no snapshot in MySQL yet."""
-    if connection.vendor != "mysql" or len(connection.atomic_blocks) > 1:
-        return False
-    # Django does not notice a BEGIN in raw SQL. Only PyMySQL shows it, but Django's default
-    # isolation level keeps no snapshot.
-    status = getattr(connection.connection, "server_status", _MYSQL_STATUS_IN_TRANSACTION)
-    is_idle = not status & _MYSQL_STATUS_IN_TRANSACTION
-    return is_idle or getattr(connection, "isolation_level", None) == "read committed"
-
-
-def _raise(connection: Any, marks: Marks, *, is_new: bool = False) -> None:
+def _raise(connection: Any, marks: Marks) -> None:
     dialect = dialect_named(connection.vendor)
     _watch_of(connection).fenced = connection.atomic_blocks[0]
     with connection.cursor() as cursor:
-        run(marks.raise_all(Session(cursor, dialect), dialect, is_new=is_new))
+        run(marks.raise_all(Session(cursor, dialect), dialect))
     if not _test_blocks(connection):  # A test may count its callbacks.
         connection.on_commit(pending := _Pending(connection))
         record_locked(marks, pending)
