@@ -48,7 +48,6 @@ func FencedGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, fence Fen
 	if err != nil {
 		return err
 	}
-	m.isFirstStatement = onlyBegins(withoutPreparing(pool, "PreparedStmtDB", "ConnPool"))
 	var blockErr error
 	err = reserve(pool, func() error {
 		return db.Transaction(func(tx GormDB) error {
@@ -128,14 +127,9 @@ func joinGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, tx sqlState
 func gormPool(db any) sqlStatements {
 	pool := exported(exported(db, "Statement"), "ConnPool")
 	// With PrepareStmt, GORM would prepare the guard's statements again in each transaction.
-	statements, _ := withoutPreparing(pool, "PreparedStmtTX", "Tx").(sqlStatements)
-	return statements
-}
-
-// withoutPreparing returns what a wrapper of GORM's PrepareStmt has in this field, and any other pool unchanged.
-func withoutPreparing(pool any, wrapper, field string) any {
-	for !isNil(pool) && typeOf(pool).Name() == wrapper {
-		pool = exported(pool, field)
+	for !isNil(pool) && typeOf(pool).Name() == "PreparedStmtTX" {
+		pool = exported(pool, "Tx")
 	}
-	return pool
+	statements, _ := pool.(sqlStatements)
+	return statements
 }

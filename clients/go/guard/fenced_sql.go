@@ -41,7 +41,6 @@ func Fenced(ctx context.Context, db DB, fence Fence, work func(tx *sql.Tx) error
 	} else if err != nil {
 		return err
 	}
-	m.isFirstStatement = onlyBegins(db)
 	return reserve(db, func() error {
 		tx, err := pool.BeginTx(ctx, nil)
 		if err != nil {
@@ -84,16 +83,6 @@ func refuseUnknown(db DB) error {
 
 type sqlBeginner interface {
 	BeginTx(context.Context, *sql.TxOptions) (*sql.Tx, error)
-}
-
-// onlyBegins reports whether a new transaction of db in MySQL has run no statement. A wrapper of the pool
-// or of the driver may run one, for example to select a tenant.
-func onlyBegins(db any) bool {
-	switch db.(type) {
-	case *sql.DB, *sql.Conn:
-		return driverPackage(db) == mysqlPackage
-	}
-	return false
 }
 
 // joinSQL raises the marks, unless the arguments were invalid. After an error, it rolls back.
@@ -143,17 +132,14 @@ func (t sqlTransaction) row(ctx context.Context, query string, args ...any) scan
 
 func (t sqlTransaction) preparesEachTime() bool { return driverPackage(t.tx) == pqPackage }
 
-const (
-	pqPackage    = "github.com/lib/pq"
-	mysqlPackage = "github.com/go-sql-driver/mysql"
-)
+const pqPackage = "github.com/lib/pq"
 
 // dialectOf recognizes a driver by the path of its package, and otherwise returns 0.
 func dialectOf(db any) Dialect {
 	switch path := driverPackage(db); {
 	case path == pqPackage, strings.HasPrefix(path, "github.com/jackc/pgx/"):
 		return PostgreSQL
-	case path == mysqlPackage:
+	case path == "github.com/go-sql-driver/mysql":
 		return MySQL
 	case strings.Contains(path, "sqlite"):
 		return SQLite

@@ -119,12 +119,12 @@ func TestBatchEndsAtItsLimitAndBeforeASecondToken(t *testing.T) {
 	}
 }
 
-func TestUnknownMySQLDriverGetsTheCheckOfTheSnapshot(t *testing.T) {
+func TestMySQLBlockSetsItsSavepointBeforeTheMarks(t *testing.T) {
 	db := recorder{count: 4}
 	if err := db.fenced(t, Sequencers{validToken, {"prod", "s", 5}}, WithDialect(MySQL)); err != nil {
 		t.Error(err)
 	}
-	db.expect(t, "BEGIN", "INSERT", "SELECT", "INSERT", "SAVEPOINT", "work", "RELEASE", "COMMIT")
+	db.expect(t, "BEGIN", "SAVEPOINT", "INSERT", "SELECT", "INSERT", "work", "RELEASE", "COMMIT")
 }
 
 func TestLowOrUnknownRowCountAdmitsNothing(t *testing.T) {

@@ -19,8 +19,6 @@ type marks struct {
 	dialect       Dialect
 	table, issuer string
 	sequencers    []Sequencer // sorted by resource
-	// isFirstStatement is set only if the transaction certainly has no snapshot yet.
-	isFirstStatement bool
 }
 
 var createMarks = map[Dialect]string{

@@ -13,9 +13,8 @@ import (
 // prepare each in a separate round trip. An INSERT locks exactly its rows, in their order.
 
 const (
-	mysqlAdmits = "issuer = VALUES(issuer) AND token <= VALUES(token)"
 	// The presented count of admissions comes from the transaction's snapshot.
-	mysqlAdmitsSnapshot = mysqlAdmits + " AND admissions = VALUES(admissions)"
+	mysqlAdmits = "issuer = VALUES(issuer) AND token <= VALUES(token) AND admissions = VALUES(admissions)"
 
 	// notInSnapshot is no row's count of admissions.
 	notInSnapshot = math.MaxInt64
@@ -23,15 +22,10 @@ const (
 	maxList = 999
 )
 
+// raiseInMySQL always checks the snapshot. Even a transaction that has just begun can have an old one:
+// the server's BEGIN or a trigger on the marks may take it.
 func (m marks) raiseInMySQL(ctx context.Context, tx transaction) error {
 	batches := m.batches()
-	if m.isFirstStatement && len(batches) == 1 {
-		if isRaised, err := m.raiseWithoutSnapshot(ctx, tx, batches[0]); err != nil {
-			return m.translate(err)
-		} else if isRaised {
-			return nil
-		}
-	}
 	if err := m.lockRows(ctx, tx, batches); err != nil {
 		return err
 	}
@@ -41,25 +35,6 @@ func (m marks) raiseInMySQL(ctx context.Context, tx transaction) error {
 		}
 	}
 	return nil
-}
-
-// raiseWithoutSnapshot tries to raise marks in a transaction that has run no statement yet. It does not find
-// the reason of a refusal.
-func (m marks) raiseWithoutSnapshot(ctx context.Context, tx transaction, batch []Sequencer) (bool, error) {
-	count, err := m.updateMarks(ctx, tx, batch, mysqlAdmits, nil)
-	if err == nil && !areUpdated(batch, count) {
-		// A new row was only inserted, but a required fence notes a mark when it is updated.
-		count, err = m.updateMarks(ctx, tx, batch, mysqlAdmits, nil)
-	}
-	if err == nil || !mysqlRefused.MatchString(err.Error()) {
-		return areUpdated(batch, count), err
-	}
-	if len(batch) == 1 {
-		return false, nil
-	}
-	// The failure has unlocked the new rows. Locking them after later ones could deadlock.
-	_, err = tx.exec(ctx, "ROLLBACK AND CHAIN")
-	return false, err
 }
 
 // lockRows locks the rows of all marks, and creates those that are missing. It comes before any
@@ -80,7 +55,7 @@ func (m marks) raiseLocked(ctx context.Context, tx transaction, batch []Sequence
 	var count int64
 	seen, err := m.readAdmissions(ctx, tx, batch)
 	if err == nil {
-		count, err = m.updateMarks(ctx, tx, batch, mysqlAdmitsSnapshot, seen)
+		count, err = m.updateMarks(ctx, tx, batch, seen)
 	}
 	switch {
 	case err == nil && areUpdated(batch, count):
@@ -135,16 +110,16 @@ func (m marks) readAdmissions(ctx context.Context, tx transaction, batch []Seque
 	return counts, rows.Err()
 }
 
-// updateMarks changes nothing, and fails by an overflow in every SQL mode, unless each existing row meets the
-// condition. The row count alone proves nothing: a refused row also counts as changed if it has system
+// updateMarks changes nothing, and fails by an overflow in every SQL mode, unless each existing row meets
+// mysqlAdmits. The row count alone proves nothing: a refused row also counts as changed if it has system
 // versioning, or a trigger that sets a timestamp.
 //
 // The count of admissions makes an equal token change the row too.
-func (m marks) updateMarks(ctx context.Context, tx transaction, batch []Sequencer, condition string, seen map[string]int64) (int64, error) {
+func (m marks) updateMarks(ctx context.Context, tx transaction, batch []Sequencer, seen map[string]int64) (int64, error) {
 	rows := join(batch, ", ", func(s Sequencer) string {
 		return fmt.Sprintf("(X'%x', X'%x', %d, %d)", s.Resource, s.Issuer, s.Token, seen[s.Resource])
 	})
-	changes := fmt.Sprintf("token = IF(%[1]s, VALUES(token), token), admissions = admissions + SIGN(~0 + IF(%[1]s, 0, 1))", condition)
+	changes := fmt.Sprintf("token = IF(%[1]s, VALUES(token), token), admissions = admissions + SIGN(~0 + IF(%[1]s, 0, 1))", mysqlAdmits)
 	return tx.exec(ctx, m.insertOrUpdate(rows, changes))
 }
 

@@ -41,18 +41,21 @@ func run[T any](ctx context.Context, tx T, work func(T) error) error {
 
 // own raises the marks and calls work, in a transaction that the block has begun and will commit.
 func (m marks) own(ctx context.Context, tx transaction, work func() error) error {
+	// MySQL ends a transaction at a deadlock or a schema change, and still accepts its COMMIT. A
+	// savepoint ends with its transaction, and so shows this.
+	//
+	// It precedes the marks: with several primaries, a savepoint after them can make the server forget
+	// that it has rolled back. Never roll back to it, which would undo the marks.
+	hasSavepoint := m.dialect == MySQL
+	if hasSavepoint {
+		if _, err := tx.exec(ctx, "SAVEPOINT fencepost_block"); err != nil {
+			return explainEnd(ctx, err)
+		}
+	}
 	if err := m.raise(ctx, tx); err != nil {
 		return explainEnd(ctx, err)
 	}
-	if m.dialect != MySQL {
-		return work()
-	}
-	// MySQL ends a transaction at a deadlock or a schema change, and still accepts its COMMIT. A
-	// savepoint ends with its transaction, and so shows this.
-	if _, err := tx.exec(ctx, "SAVEPOINT fencepost_block"); err != nil {
-		return explainEnd(ctx, err)
-	}
-	if err := work(); err != nil {
+	if err := work(); err != nil || !hasSavepoint {
 		return err
 	}
 	_, err := tx.exec(ctx, "RELEASE SAVEPOINT fencepost_block")
