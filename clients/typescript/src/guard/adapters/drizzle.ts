@@ -84,10 +84,8 @@ async function own<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Ha
     closeWhen(scopeOf(tx), () => ended);
     // On a single connection, the database has the same session.
     const shared = !db.session || tx.session === db.session;
-    const hasSnapshot = (settings as { withConsistentSnapshot?: boolean } | undefined)?.withConsistentSnapshot;
-    const isFresh = !shared && !hasSnapshot && connectionOf(tx) !== undefined;
     try {
-      const result = await runBlock(transactionOf(tx), "owner", marks, () => watch(tx, work, shared), isFresh);
+      const result = await runBlock(transactionOf(tx), "owner", marks, () => watch(tx, work, shared));
       if (dialectOf(tx) === "postgres") await checkCommit(tx);
       return result;
     } finally {

@@ -41,10 +41,7 @@ export async function fenced<T>(
 
   const trx = await knex.transaction(settings);
   try {
-    const owned = transactionOf(trx);
-    // Test libraries replace `transaction` with a savepoint, and other tasks may use the application's connection.
-    const isFresh = !owned.nested && !settings?.connection;
-    const result = await runBlock(owned, "owner", marks, () => watching(trx, work), isFresh);
+    const result = await runBlock(transactionOf(trx), "owner", marks, () => watching(trx, work));
     // `commit` hides its error, which only `executionPromise` has.
     const committed = (await trx.commit()) as { response?: { command?: string } } | undefined;
     if (!("executionPromise" in (trx as object))) warnMissing("executionPromise of Knex", "report a failed commit");

@@ -28,7 +28,7 @@ export async function fenced<Database extends Pool | Connection, T>(
 
   const client = await database.getConnection();
   try {
-    const owned = { ...on(client), isPrivate: true, discard: () => client.destroy() };
+    const owned = { ...on(client), discard: () => client.destroy() };
     return await exclusively(owned.connection, client, () => begin(owned));
   } finally {
     client.release();

@@ -25,7 +25,7 @@ export async function fenced<Database extends Pool | ClientBase, T>(
   let broken = false;
   const discard = () => (broken = true);
   try {
-    const owned = { ...on(client), isPrivate: true, discard };
+    const owned = { ...on(client), discard };
     return await exclusively(owned.connection, client, () => begin(owned));
   } finally {
     client.release(broken);

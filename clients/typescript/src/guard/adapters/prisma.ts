@@ -84,14 +84,12 @@ export async function fenced<Prisma extends PrismaHandle, T>(
 
   return client.$extends({ query: { $allOperations } }).$transaction(async (tx): Promise<Awaited<T>> => {
     const owned = transactionOf(tx, extended);
-    const block = async (): Promise<Awaited<T>> => {
+    const result = await runBlock(owned, "owner", marks, async () => {
       transaction = owned;
       const returned = await work(tx as never);
       await drained(owned);
       return returned;
-    };
-    // An extension can run its own statements at the start of a transaction.
-    const result = await runBlock(owned, "owner", marks, block, !extended);
+    });
     // Unless a savepoint has undone the error, PostgreSQL would respond to the commit with a silent rollback.
     if (firstError && dialect === "postgres") {
       await tx.$executeRawUnsafe("SELECT 1").then(undefined, () => Promise.reject(notCommitted(firstError)));

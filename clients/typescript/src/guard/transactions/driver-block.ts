@@ -11,18 +11,15 @@ export interface DriverBlock<T> {
   marks: Marks;
   work: (tx: never) => T;
   commit: () => Promise<unknown>;
-  /** Whether the guard has taken the connection from a pool, so that no other task can send a statement on it. */
-  isPrivate?: boolean;
   /** Called if the rollback fails, so that the transaction may still be open. */
   discard?: () => void;
 }
 
 /** Begins a transaction, runs the block, and commits. */
-export async function begin<T>(block: DriverBlock<T>): Promise<Awaited<T>> {
-  const { connection, marks, work, commit, isPrivate, discard } = block;
+export async function begin<T>({ connection, marks, work, commit, discard }: DriverBlock<T>): Promise<Awaited<T>> {
   try {
     await connection.run(command("BEGIN"));
-    const result = await runBlock(connection, "owner", marks, () => watching(connection, work), isPrivate);
+    const result = await runBlock(connection, "owner", marks, () => watching(connection, work));
     await commit();
     return result;
   } catch (error) {

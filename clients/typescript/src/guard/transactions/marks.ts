@@ -4,7 +4,7 @@ import { FencepostError, InvalidArgumentError } from "../../errors.js";
 import { ForeignTokenError, MissingTableError, OldSnapshotError, StaleTokenError } from "../errors.js";
 import { tableName, type Mark, type Marks } from "./arguments.js";
 import { isMissingIndex, isMissingTable, isOldSnapshot, isTriggerRefusal } from "./database-errors.js";
-import { lock, raiseFresh, raiseLocked } from "./mysql-marks.js";
+import { lock, raiseLocked } from "./mysql-marks.js";
 import { firstValue, firstValues, type Dialect, type Steps } from "./statement.js";
 
 /**
@@ -43,9 +43,9 @@ export function marksTableSql(dialect: Dialect | "postgresql" | "mariadb", table
 
 /**
  * Raises all marks, or throws the first refusal. The caller must then end the transaction, in which other marks may
- * have been raised. A transaction `isFresh` if the guard has begun it, and no other statement can have run in it.
+ * have been raised.
  */
-export function* raiseAll(dialect: Dialect, { table, issuer, marks }: Marks, isFresh = false): Steps<void> {
+export function* raiseAll(dialect: Dialect, { table, issuer, marks }: Marks): Steps<void> {
   const isInGroup = marks[0]?.resource !== marks.at(-1)?.resource;
   const foreign = issuer && marks.find((mark) => mark.issuer !== issuer);
   if (foreign) throw new ForeignTokenError(foreign.issuer, issuer, undefined, { ...foreign, isInGroup });
@@ -64,7 +64,6 @@ export function* raiseAll(dialect: Dialect, { table, issuer, marks }: Marks, isF
 
   const batches = batchesOf(marks, BATCH_MAX[dialect]);
   if (dialect === "mysql") {
-    if (isFresh && batches.length === 1 && (yield* attempt(raiseFresh, batches[0]!))) return;
     // The snapshot begins with the first read. It must not be older than the wait for a later mark.
     for (const batch of batches) yield* attempt(lock, batch);
   }

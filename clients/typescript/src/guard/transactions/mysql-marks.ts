@@ -3,9 +3,9 @@
 
 import type { Mark } from "./arguments.js";
 import { isOverflow } from "./database-errors.js";
-import { command, firstValues, type Statement, type Steps } from "./statement.js";
+import { firstValues, type Statement, type Steps } from "./statement.js";
 
-const ADMITS = "issuer = VALUES(issuer) AND token <= VALUES(token)";
+const ADMITS = "issuer = VALUES(issuer) AND token <= VALUES(token) AND admissions = VALUES(admissions)";
 /** MariaDB turns a longer list of values into a join, which may scan the table. */
 const LIST_MAX = 999;
 
@@ -15,21 +15,14 @@ export function* lock(table: string, marks: Mark[]): Steps<void> {
   yield upsert(table, unraised, "resource = resource");
 }
 
-/** Raises locked marks, and returns whether all were admitted. It also refuses a snapshot that is older than a mark. */
+/**
+ * Raises locked marks, and returns whether all were admitted. It also refuses a snapshot that is older than a mark.
+ * Even a transaction that has just begun can have one: the server's BEGIN or a trigger on the marks may take it.
+ */
 export function* raiseLocked(table: string, marks: Mark[]): Steps<boolean> {
   const admissions = yield* readAdmissions(table, marks);
   if (admissions.length !== marks.length) return false;
-  const count = yield* raise(table, marks, `${ADMITS} AND admissions = VALUES(admissions)`, admissions);
-  return count >= 2 * marks.length;
-}
-
-/** Locks and raises marks at once. It would miss an old snapshot, and it may roll back, so it must come first. */
-export function* raiseFresh(table: string, marks: Mark[]): Steps<boolean> {
-  let count = yield* raise(table, marks, ADMITS);
-  // A new row counts 1 instead of 2, and a required fence notes only an update.
-  if (count > 0 && count < 2 * marks.length) count = yield* raise(table, marks, ADMITS);
-  // A refusal has unlocked the new rows. Locking them after later ones could deadlock.
-  if (count === 0 && marks.length > 1) yield command("ROLLBACK AND CHAIN");
+  const count = yield* raise(table, marks, admissions);
   return count >= 2 * marks.length;
 }
 
@@ -51,13 +44,13 @@ function* readAdmissions(table: string, marks: Mark[]): Steps<string[]> {
 }
 
 /**
- * Returns the row count, or 0 if a row does not meet `condition`. Such a row fails the statement by an overflow, in
+ * Returns the row count, or 0 if a row does not meet `ADMITS`. Such a row fails the statement by an overflow, in
  * every SQL mode and with any type of column. The row count cannot show a refusal: a trigger that sets a timestamp, or
  * MariaDB's system versioning, makes a refused row count like a raised one.
  */
-function* raise(table: string, marks: Mark[], condition: string, admissions?: string[]): Steps<number> {
-  const update = `token = IF(${condition}, VALUES(token), token),
-    admissions = admissions + SIGN(~0 + IF(${condition}, 0, 1))`;
+function* raise(table: string, marks: Mark[], admissions: string[]): Steps<number> {
+  const update = `token = IF(${ADMITS}, VALUES(token), token),
+    admissions = admissions + SIGN(~0 + IF(${ADMITS}, 0, 1))`;
   try {
     return Number(yield upsert(table, marks, update, admissions));
   } catch (error) {

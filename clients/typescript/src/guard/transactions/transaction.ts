@@ -65,20 +65,19 @@ export function refuseNested(nested: boolean): void {
 
 /**
  * Raises the marks and runs `work`. It rejects if the transaction must not commit, even if `work` has swallowed the
- * reason. An `owner` has begun the transaction, and rolls it back after any error. `raiseAll` explains `isFresh`.
+ * reason. An `owner` has begun the transaction, and rolls it back after any error.
  */
 export async function runBlock<T>(
   transaction: Transaction,
   role: "owner" | "guest",
   marks: Marks,
   work: (block: BlockState) => T,
-  isFresh = false,
 ): Promise<Awaited<T>> {
   const outer = blocks.get(transaction.identity);
   const block = outer ?? { raised: [] };
   blocks.set(transaction.identity, block);
   try {
-    await (role === "owner" ? raise(transaction, marks, isFresh) : raiseOrAbort(transaction, marks));
+    await (role === "owner" ? raise : raiseOrAbort)(transaction, marks);
     const result = await work(block);
     const failure = block.failure ?? disconnectOf(transaction.emitter);
     if (failure) throw failure;
@@ -145,8 +144,8 @@ export async function raiseOrAbort(transaction: Transaction, marks: Marks): Prom
   }
 }
 
-async function raise(transaction: Transaction, marks: Marks, isFresh = false): Promise<void> {
-  const steps = raiseAll(transaction.dialect, marks, isFresh);
+async function raise(transaction: Transaction, marks: Marks): Promise<void> {
+  const steps = raiseAll(transaction.dialect, marks);
   const run = async (statement: Statement) => await transaction.run(statement);
   for (let step = steps.next(); !step.done;) {
     step = await run(step.value).then(
