@@ -167,7 +167,7 @@ func (a *attempts) route(ctx context.Context, send sendFunc) (result response, e
 		} else if err = c.router.members.checkOrigin(a.node, result.GetHeader()); err == nil {
 			err = c.cluster.observe(result.GetHeader())
 		}
-	} else if !isRetryable(err) && (a.node.isForeign.Load() || c.router.mayBeReused(a.node)) {
+	} else if !isRetryable(err) && (a.node.foreignID.Load() != nil || c.router.mayBeReused(a.node)) {
 		err = errOtherCluster // A refusal has no header, and says nothing about the known cluster.
 	}
 	if err != nil {
@@ -177,7 +177,7 @@ func (a *attempts) route(ctx context.Context, send sendFunc) (result response, e
 		if ctx.Err() == nil && !isAlive {
 			c.router.members.doubt(a.node)
 		}
-		return nil, annotate(a.node.String()+": ", err, "")
+		return nil, annotate(a.node.String()+": ", err, c.cluster.adviceFor(a.node))
 	}
 	// A late response, as at the end of a wait, must not lead back to a node that the client has left.
 	if current := c.router.current.Load(); current == a.node || current == preferred && c.router.answers.Load() == answers {

@@ -152,6 +152,46 @@ func TestPinnedClusterWaitsForNoOtherEndpointButComparesItsAnswer(t *testing.T) 
 	}
 }
 
+const pinAdvice = `; if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md`
+
+func TestPinnedClientNamesBothClustersAndTheRunbook(t *testing.T) {
+	id := strings.Repeat("a", 32)
+	want := "; cluster " + id + " is pinned, but new has answered" + pinAdvice
+	setup{config: Config{ClusterID: id}}.simulate(t, func(e *exchange) { e.header.ClusterId = "new" }, func(f *fake) {
+		f.wantText(f.run(f.mustNotRun), "belongs to cluster new, not to "+id+want)
+		equal(f, f.inspectCode(), codes.FailedPrecondition)
+	})
+	failingDNS := oneName(func(ctx context.Context, at time.Duration) ([]string, error) {
+		if at > 0 {
+			return nil, errNoSuchHost
+		}
+		return allNodes(ctx, at)
+	})
+	for _, s := range []setup{{}, failingDNS} {
+		s.config.ClusterID = id
+		s.simulate(t, func(e *exchange) {
+			if e.header.ClusterId = id; e.at >= time.Second {
+				e.header.ClusterId = "new"
+			}
+		}, func(f *fake) {
+			f.wantText(f.run(workFor(time.Minute)), want) // The lease is lost.
+			f.wantText(f.run(f.mustNotRun), want)
+		})
+	}
+}
+
+func TestUnpinnedClientGetsNoAdviceOnPinning(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.node == 3 {
+			e.header.ClusterId = "other"
+		}
+	}, func(f *fake) {
+		err := f.run(f.mustNotRun)
+		f.wantText(err, "different clusters")
+		equal(f, strings.Contains(err.Error(), pinAdvice), false)
+	})
+}
+
 func TestPinnedClusterCallsALeaderWhoseStatusIsMissing(t *testing.T) {
 	id := strings.Repeat("a", 32)
 	setup{config: Config{ClusterID: id}}.simulate(t, func(e *exchange) {

@@ -73,9 +73,21 @@ func (c *knownCluster) observe(header *pb.ResponseHeader) error {
 
 // noteOrigin records whether a node belongs to another cluster than the pinned one.
 func (c *knownCluster) noteOrigin(n *node, header *pb.ResponseHeader) {
-	if id := header.GetClusterId(); c.pinned != "" && id != "" {
-		n.isForeign.Store(id != c.pinned)
+	if id := header.GetClusterId(); id == c.pinned {
+		n.foreignID.Store(nil)
+	} else if c.pinned != "" && id != "" {
+		n.foreignID.Store(pointerTo(id))
 	}
+}
+
+// adviceFor returns the end of an error about a node outside the pinned cluster, and otherwise "".
+func (c *knownCluster) adviceFor(n *node) string {
+	id := n.foreignID.Load()
+	if id == nil {
+		return ""
+	}
+	return "; cluster " + c.pinned + " is pinned, but " + *id + " has answered" +
+		`; if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md`
 }
 
 func checkMember(header *pb.ResponseHeader) error {
@@ -124,7 +136,7 @@ func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration)
 			case !more:
 				return c.decide(members)
 			case !disputed && a.node != nil && c.router.mayBeReused(a.node) && a.GetHeader().GetClusterId() != known:
-				failures = append(failures, status.Errorf(codes.Unavailable, "%v is no longer a member", a.node))
+				failures = append(failures, status.Errorf(codes.Unavailable, "%v is no longer a member%s", a.node, c.adviceFor(a.node)))
 			case a.err != nil:
 				failures = append(failures, a.err)
 			case a.Header.ClusterId == known && !disputed:
@@ -134,7 +146,7 @@ func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration)
 				members = append(members, a)
 				return c.decide(members) // No later answer can change the choice, and drain compares it.
 			case a.Header.ClusterId != known && !c.isConfirmed(a.node):
-				failures = append(failures, status.Errorf(codes.Unavailable, "%v belongs to another cluster, and DNS has not confirmed the address", a.node))
+				failures = append(failures, status.Errorf(codes.Unavailable, "%v belongs to another cluster, and DNS has not confirmed the address%s", a.node, c.adviceFor(a.node)))
 			default:
 				// A known cluster gets the whole timeout: if it is slow, it must not seem replaced.
 				if members = append(members, a); known == "" && grace == nil {
@@ -177,7 +189,7 @@ func (c *knownCluster) survey(timeout time.Duration, isUrgent bool) <-chan answe
 		state, err := n.status(c.router.open, timeout, isUrgent)
 		c.noteOrigin(n, state.GetHeader())
 		if err = cmp.Or(err, checkMember(state.GetHeader()), c.router.members.checkOrigin(n, state.GetHeader())); err != nil {
-			err = annotate(n.String()+": ", err, "")
+			err = annotate(n.String()+": ", err, c.adviceFor(n))
 		}
 		answers <- answer{state, n, err}
 	}
@@ -245,7 +257,8 @@ func (c *knownCluster) decide(members []answer) error {
 	var tokensAbove uint64
 	for _, m := range members {
 		if m.Header.ClusterId != id {
-			return status.Errorf(codes.FailedPrecondition, "different clusters: %v belongs to cluster %s, not to %s", m.node, m.Header.ClusterId, id)
+			return status.Errorf(codes.FailedPrecondition, "different clusters: %v belongs to cluster %s, not to %s%s",
+				m.node, m.Header.ClusterId, id, c.adviceFor(m.node))
 		}
 		if m.Floor != 0 || m.LastToken != 0 {
 			tokensAbove = max(tokensAbove, m.Floor+m.Term*tokensPerTerm)

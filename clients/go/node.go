@@ -27,8 +27,8 @@ type node struct {
 	listedAt          atomic.Pointer[time.Time] // the start of the last lookup that returned the address
 	failedAt          recent
 	pace              pace
-	urgency           chan struct{} // has a value if an urgent attempt has begun since the race last looked
-	isForeign         atomic.Bool   // its last response was not from the pinned cluster
+	urgency           chan struct{}          // has a value if an urgent attempt has begun since the race last looked
+	foreignID         atomic.Pointer[string] // nil unless its last response was from another cluster than the pinned one
 
 	// The client uses a node that it has learned from the members only while it is approved.
 	isLearned  bool

@@ -109,3 +109,12 @@ func TestFirstWaiterGetsAFreedSlotImmediately(t *testing.T) {
 		}
 	})
 }
+
+func TestPinnedClusterOfTheEnvironmentIsIgnored(t *testing.T) {
+	t.Setenv("FENCEPOST_CLUSTER_ID", "0123456789abcdef0123456789abcdef")
+	cluster := fenceposttest.NewIsolatedCluster()
+	defer cluster.Close()
+	if _, err := cluster.Client().Lock(t.Context(), "r"); err != nil {
+		t.Fatal(err)
+	}
+}
