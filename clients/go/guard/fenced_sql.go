@@ -12,8 +12,8 @@ import (
 )
 
 // Fenced runs work in a transaction that first raises the marks of the fence. If a newer holder has
-// committed, work does not run, and the error is a [*StaleError]. Only what work writes through tx
-// is protected: a statement on db uses another connection.
+// committed, work does not run, and [errors.As] finds a [*StaleError]. Only what work writes through
+// tx is protected: a statement on db uses another connection.
 //
 // With a [*sql.DB] or a [*sql.Conn], Fenced begins the transaction and commits it. It rolls back if
 // work fails or panics, or if ctx ends.
@@ -21,8 +21,9 @@ import (
 // With a [*sql.Tx], Fenced is [RaiseMark] followed by work, and the caller ends the transaction.
 // Use this to choose an isolation level. db may also embed one of these types, as those of sqlx do.
 //
-// Errors of work are returned unchanged. See also [GroupError], [ForeignTokenError],
-// [ErrOldSnapshot], [ErrMissingTable] and [ErrTransaction].
+// Errors of work are returned unchanged. If the fence has several resources, a [*GroupError] wraps the
+// refusal, so a type assertion misses it. See also [ForeignTokenError], [ErrOldSnapshot],
+// [ErrMissingTable] and [ErrTransaction].
 func Fenced(ctx context.Context, db DB, fence Fence, work func(tx *sql.Tx) error, options ...Option) error {
 	if isNil(db) {
 		return errNilDB

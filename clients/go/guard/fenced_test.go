@@ -269,3 +269,25 @@ func TestOverflowIsARefusalInTheWordsOfAnyDriver(t *testing.T) {
 		_ = tx.Rollback()
 	}
 }
+
+func TestNameInAMessageIsNoErrorCode(t *testing.T) {
+	for _, name := range []string{
+		"Error 1020", "Error 1100", "Error 1146", "Error 1176", "Error 1690",
+		"BIGINT UNSIGNED value is out of range", "no such table: fencing_marks",
+	} {
+		for dialect, prefix := range map[Dialect]string{PostgreSQL: "pq", MySQL: "Error 1644 (45000)"} {
+			refusal := fmt.Errorf("%s: a trigger refuses the resource %s", prefix, name)
+			for _, statement := range []string{"INSERT", "SELECT"} {
+				db := recorder{failures: map[string]error{statement: refusal}}
+				if err := db.fenced(t, validToken, WithDialect(dialect)); errors.Unwrap(err) != refusal {
+					t.Errorf("got %v, want only %v", err, refusal)
+				}
+			}
+			db := recorder{failures: map[string]error{"UPDATE": refusal}}
+			err := Table{Dialect: dialect, Name: "accounts"}.Update(context.Background(), db.open(t), 5, Columns{"id": name}, nil)
+			if !errors.Is(err, refusal) {
+				t.Errorf("got %v, want %v", err, refusal)
+			}
+		}
+	}
+}

@@ -4,6 +4,8 @@
 // [Fenced] protects all writes of a transaction with a table of marks, and [FencedPgx] and
 // [FencedGORM] do the same for pgx and GORM. [Table.Update] protects one row with a column in it.
 // [Middleware] takes the token of an HTTP request to these guards.
+//
+// Match errors with [errors.Is] and [errors.As], because they may be wrapped, as in a [GroupError].
 package guard
 
 import (
@@ -16,8 +18,8 @@ import (
 // ErrNotFound means that no row has the key.
 var ErrNotFound = errors.New("guard: row not found")
 
-// ErrOldSnapshot means that a MySQL transaction has read before it was fenced, and another one was
-// admitted since. Run the whole transaction again. It is the only error of a guard that is temporary.
+// ErrOldSnapshot means that a MySQL transaction took its snapshot before it was fenced, and another
+// one was admitted since. Run the whole transaction again. It is the only error of a guard that is temporary.
 var ErrOldSnapshot = errors.New("guard: the transaction's snapshot is older than the mark; run it again, and raise the mark before the first read")
 
 // ErrMissingTable means that the table of marks does not exist. The error that wraps it names the
@@ -60,7 +62,7 @@ func (e *ForeignTokenError) Error() string {
 }
 
 // GroupError names the refused resource of a [Fence] that has several. [errors.As] and [errors.Is]
-// find the reason through it.
+// find the reason through it. A type assertion, a type switch and == do not.
 type GroupError struct {
 	// Resource is the name of the lock whose token was refused.
 	Resource string

@@ -132,12 +132,24 @@ func (m marks) refusal(s Sequencer, reason error) error {
 // The guard imports no driver, and only the drivers for PostgreSQL have a common method for the code of an error.
 var (
 	refusedByTrigger = regexp.MustCompile(`fencepost: (stale fencing token|issuer change refused)`)
-	mysqlNoTable     = regexp.MustCompile(`\bError (1146|1049)\b`)
-	mysqlOldSnapshot = regexp.MustCompile(`\bError 1020\b`)
-	mysqlRefused     = regexp.MustCompile(`\bError 1690\b|BIGINT UNSIGNED value is out of range`) // See updateMarks.
-	mysqlNoIndex     = regexp.MustCompile(`\bError 1176\b`)
-	mysqlNoSavepoint = regexp.MustCompile(`\bError 1305\b`)
+	mysqlError       = regexp.MustCompile(`\bError (\d+)\b|BIGINT UNSIGNED value is out of range`)
 )
+
+const (
+	mysqlOldSnapshot = "1020"
+	mysqlNoDatabase  = "1049"
+	mysqlNoTable     = "1146"
+	mysqlNoIndex     = "1176"
+	mysqlNoSavepoint = "1305"
+	mysqlOverflow    = "1690" // See updateMarks.
+)
+
+// hasMySQLCode reads only the first code in the text of err, because the message after it may quote
+// a name or a value. It also knows an overflow by its words, for drivers that omit the code.
+func hasMySQLCode(err error, codes ...string) bool {
+	match := mysqlError.FindStringSubmatch(err.Error())
+	return match != nil && slices.Contains(codes, cmp.Or(match[1], mysqlOverflow))
+}
 
 // sqlState returns the code of an error from a PostgreSQL server, and otherwise "".
 func sqlState(err error) string {
@@ -152,15 +164,17 @@ var dialectFlags = map[Dialect]string{PostgreSQL: "postgres", MySQL: "mysql", SQ
 
 // translate wraps the error of a statement on the table.
 func (m marks) translate(err error) error {
-	switch text := err.Error(); {
-	case sqlState(err) == "42P01", mysqlNoTable.MatchString(text), strings.Contains(text, "no such table: "+m.table):
+	switch {
+	case sqlState(err) == "42P01",
+		m.dialect == MySQL && hasMySQLCode(err, mysqlNoTable, mysqlNoDatabase),
+		m.dialect == SQLite && strings.Contains(err.Error(), "no such table: "+m.table):
 		options := "--no-triggers"
 		if m.dialect == PostgreSQL {
 			options += " --idle-timeout 30s"
 		}
 		return fmt.Errorf("%w: put the output of `fencepost guard sql --dialect %s --guard-table %s %s` into a migration: %w",
 			ErrMissingTable, dialectFlags[m.dialect], m.table, options, err)
-	case mysqlOldSnapshot.MatchString(text):
+	case m.dialect == MySQL && hasMySQLCode(err, mysqlOldSnapshot):
 		return fmt.Errorf("%w: %w", ErrOldSnapshot, err)
 	}
 	return fmt.Errorf("guard: raise the mark in %s: %w", m.table, err)

@@ -62,7 +62,7 @@ func (m marks) raiseLocked(ctx context.Context, tx transaction, batch []Sequence
 		return nil
 	case err == nil:
 		return m.translate(errUnchanged)
-	case !mysqlRefused.MatchString(err.Error()) && !mysqlNoIndex.MatchString(err.Error()):
+	case !hasMySQLCode(err, mysqlOverflow, mysqlNoIndex):
 		return m.translate(err)
 	case len(batch) == 1:
 		return cmp.Or(m.findRefusal(ctx, tx, batch), m.refusal(batch[0], ErrOldSnapshot))

@@ -66,7 +66,7 @@ func (t Table) Update(ctx context.Context, db DB, token int64, key, values Colum
 	for _, withChecks := range []bool{true, false} {
 		update := t.updateStatement(token, key, values, withChecks)
 		result, err := db.ExecContext(ctx, update.text, update.args...)
-		if err != nil && withChecks && t.Dialect == MySQL && namedTwice.MatchString(err.Error()) {
+		if err != nil && withChecks && t.Dialect == MySQL && hasMySQLCode(err, namedTwice...) {
 			result = driver.RowsAffected(0)
 		} else if err != nil {
 			return fmt.Errorf("guard: update %s: %w", t.Name, err)
@@ -134,9 +134,9 @@ func (t Table) admittingMark(ctx context.Context, db DB, token int64, key Column
 	return mark, nil
 }
 
-// namedTwice matches MySQL's errors for a statement that names a table twice, under LOCK TABLES or
+// namedTwice has MySQL's codes for a statement that names a table twice, under LOCK TABLES or
 // if it is temporary.
-var namedTwice = regexp.MustCompile(`\bError (1100|1137)\b`)
+var namedTwice = []string{"1100", "1137"}
 
 var identifier = regexp.MustCompile(`^[A-Za-z_]\w{0,62}$`)
 

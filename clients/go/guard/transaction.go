@@ -59,7 +59,7 @@ func (m marks) own(ctx context.Context, tx transaction, work func() error) error
 		return err
 	}
 	_, err := tx.exec(ctx, "RELEASE SAVEPOINT fencepost_block")
-	if err != nil && mysqlNoSavepoint.MatchString(err.Error()) {
+	if err != nil && hasMySQLCode(err, mysqlNoSavepoint) {
 		return fmt.Errorf("%w; its later writes were not fenced", errEnded)
 	}
 	return explainEnd(ctx, err)
