@@ -136,6 +136,46 @@ func TestDBResolverKeepsTheMarkWithTheWrites(t *testing.T) {
 	}
 }
 
+func TestDBResolverSendsNoReadOfABlockToAReplica(t *testing.T) {
+	expectReads := func(f fixture, db *gorm.DB, want int64) {
+		f.Helper()
+		var got [5]Account
+		f.expect(errors.Join(
+			db.First(&got[0]).Error,
+			db.Raw("SELECT * FROM accounts").Scan(&got[1]).Error,
+			db.Table("accounts").Select("balance").Row().Scan(&got[2].Balance),
+			db.Clauses(dbresolver.Read).First(&got[3]).Error,
+			db.Session(&gorm.Session{NewDB: true, PrepareStmt: true}).First(&got[4]).Error,
+		), "ok")
+		for i, account := range got {
+			if account.Balance != want {
+				f.Errorf("read %d: got %d, want %d", i, account.Balance, want)
+			}
+		}
+	}
+	eachScheme(t, func(t *testing.T, scheme string) {
+		for _, prepared := range []bool{false, true} {
+			f, replica := newFixture(t, scheme), newFixture(t, scheme)
+			f.expect(f.deposit(token(5)), "ok")
+			db := f.gorm(gorm.Config{PrepareStmt: prepared})
+			f.expect(db.Use(dbresolver.Register(dbresolver.Config{Replicas: []gorm.Dialector{must(orm.Dialector(replica.url))}})), "ok")
+			work := func(tx *gorm.DB) error {
+				expectReads(f, db, 0)
+				expectReads(f, tx, 10)
+				return nil
+			}
+			f.expect(guard.FencedGORM(f.ctx, db, token(6), work), "ok")
+			f.expect(db.Transaction(func(tx *gorm.DB) error { return guard.FencedGORM(f.ctx, tx, token(7), work) }), "ok")
+			f.expect(db.Transaction(func(tx *gorm.DB) error {
+				f.expect(guard.RaiseMarkGORM(f.ctx, tx, token(8)), "ok")
+				return tx.Transaction(work)
+			}), "ok")
+			f.expectState(10, 8)
+			replica.expectState(0, 0)
+		}
+	})
+}
+
 func TestJoinedGORMBlockLeavesItsWritesAndMarksToTheOwner(t *testing.T) {
 	eachDatabase(t, func(f fixture) {
 		ctx, cancel := context.WithCancel(f.ctx)

@@ -231,10 +231,7 @@ func TestRefusedGroupWithANewMarkCausesNoDeadlock(t *testing.T) {
 	f.expect(<-late, "stale")
 }
 
-// A wrappedPool could run statements when it begins a transaction.
-type wrappedPool struct{ *sql.DB }
-
-func TestMySQLSkipsTheSnapshotOnlyAfterItsOwnBegin(t *testing.T) {
+func TestMySQLGroupTakesThreeStatements(t *testing.T) {
 	f := newFixture(t, "mysql")
 	f.db.SetMaxOpenConns(1)
 	plain, prepared := f.gorm(gorm.Config{}), f.gorm(gorm.Config{PrepareStmt: true})
@@ -242,15 +239,13 @@ func TestMySQLSkipsTheSnapshotOnlyAfterItsOwnBegin(t *testing.T) {
 		return plain.Transaction(func(tx *gorm.DB) error { return gormBlock(tx)(ctx, fence, work) })
 	}
 	for i, c := range []struct {
-		pool             *sql.DB
-		fenced           block
-		ifNew, otherwise int
+		pool   *sql.DB
+		fenced block
 	}{
-		{f.db, sqlBlock(f.db), 2, 1},
-		{must(plain.DB()), gormBlock(plain), 2, 1},
-		{must(prepared.DB()), gormBlock(prepared), 2, 1},
-		{f.db, sqlBlock(wrappedPool{f.db}), 3, 3},
-		{must(plain.DB()), joined, 3, 3},
+		{f.db, sqlBlock(f.db)},
+		{must(plain.DB()), gormBlock(plain)},
+		{must(prepared.DB()), gormBlock(prepared)},
+		{must(plain.DB()), joined},
 	} {
 		statements := func() (sum int) {
 			for _, counter := range []string{"Com_insert", "Com_select", "Com_update", "Com_stmt_prepare"} {
@@ -261,11 +256,11 @@ func TestMySQLSkipsTheSnapshotOnlyAfterItsOwnBegin(t *testing.T) {
 			return sum
 		}
 		fence := group(append(make([]int64, 3*i), 5, 5, 5)...)
-		for _, want := range []int{c.ifNew, c.otherwise} {
+		for _, marks := range []string{"new", "existing"} {
 			before := statements()
 			f.expect(c.fenced(f.ctx, fence, func(func(string) error, func() error) error { return nil }), "ok")
-			if got := statements() - before; got != want {
-				t.Errorf("case %d: got %d statements, want %d", i, got, want)
+			if got := statements() - before; got != 3 {
+				t.Errorf("case %d: got %d statements for %s marks, want 3", i, got, marks)
 			}
 		}
 	}

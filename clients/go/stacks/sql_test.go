@@ -72,6 +72,16 @@ func TestDriverSettingsDoNotChangeTheVerdict(t *testing.T) {
 	}
 }
 
+func TestSmallTokenIsNoErrorCode(t *testing.T) {
+	eachDatabase(t, func(f fixture) {
+		fence := guard.Sequencer{Issuer: "Error 1146", Resource: "Error 1020", Token: 40001}
+		f.expect(f.deposit(fence), "ok")
+		for _, fence.Token = range []int64{1020, 1146, 1213, 1305, 1690} {
+			f.expectRequired(f.deposit(append(group(1), fence)), 40001)
+		}
+	})
+}
+
 func TestTableCanHaveASchemaAndAnyName(t *testing.T) {
 	eachDatabase(t, func(f fixture) {
 		schema := map[string]string{"postgres": "public", "mysql": f.url[strings.LastIndex(f.url, "/")+1:], "sqlite": "main"}
@@ -95,6 +105,22 @@ func TestLockTimeoutEndsTheTransaction(t *testing.T) {
 		return nil
 	}), "ok")
 	f.expectState(0, 5)
+}
+
+func TestBlockReportsADeadlockThatItsWorkIgnores(t *testing.T) {
+	f := newFixture(t, "mysql")
+	other := must(f.db.BeginTx(f.ctx, nil))
+	defer other.Rollback()
+	f.expect(guard.RaiseMark(f.ctx, other, group(1, 1, 1, 1, 1, 1, 1, 1)), "ok") // InnoDB keeps the larger transaction.
+	f.expect(depositSQL(other), "ok")
+	f.expect(guard.Fenced(f.ctx, f.db, token(5), func(tx *sql.Tx) error {
+		raised := make(chan error, 1)
+		go func() { raised <- guard.RaiseMark(f.ctx, other, token(6)) }()
+		f.awaitWaiters(1)
+		f.expect(depositSQL(tx), "other")
+		return <-raised
+	}), "usage")
+	f.expectState(0, 0)
 }
 
 func TestMariaDBsOwnCheckIsAnOldSnapshot(t *testing.T) {
