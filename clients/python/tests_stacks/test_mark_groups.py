@@ -179,6 +179,16 @@ def test_first_refusal_in_order_is_reported(db: Database, run: Any) -> None:
     assert db.marks() == [5, 6, 7]
 
 
+@stacks("psycopg", "asyncpg", "pymysql", "django-mysql", "sqlalchemy-pymysql")
+def test_refusal_is_not_taken_for_an_error_code(run: Any) -> None:
+    run([fence(50_000, "1146")])
+    for token in (1020, 1049, 1146, 1213, 1305, 1690, 40001):
+        with pytest.raises(StaleTokenError):
+            run([fence(token, "1146")])
+    with pytest.raises(ForeignTokenError):
+        run([Fence(token=1, resource="1146", issuer="42P01")])
+
+
 @each_form
 def test_duplicates_cost_nothing(dialect: str, run: Any, statements: Any) -> None:
     run(group(2))

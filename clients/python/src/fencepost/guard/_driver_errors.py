@@ -1,5 +1,7 @@
 """Recognizes the errors of databases, without importing their drivers."""
 
+from .._errors import FencepostError
+
 _MYSQL_CHANGED_SINCE_SNAPSHOT = 1020
 _MYSQL_NO_DATABASE = 1049
 _MYSQL_NO_TABLE = 1146
@@ -11,6 +13,8 @@ MYSQL_OVERFLOW = 1690
 
 def code_of(error: BaseException) -> object:
     """Returns PostgreSQL's SQLSTATE, MySQL's number, or SQLite's message."""
+    if isinstance(error, FencepostError):  # Its first argument may be a token or an issuer.
+        return None
     # SQLAlchemy keeps the driver's error in `orig`, and Django in `__cause__`.
     original = getattr(error, "orig", None)
     cause = original if isinstance(original, BaseException) else error
