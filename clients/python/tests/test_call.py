@@ -159,6 +159,23 @@ def test_only_the_required_cluster_is_accepted(cluster):
         client.inspect("r")
 
 
+@pytest.mark.parametrize("pinned", ["c" * 32, ""])
+def test_only_a_pinned_client_points_to_the_runbook(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, pinned: str
+) -> None:
+    advice = (
+        'if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md'
+    )
+    monkeypatch.setenv("FENCEPOST_CLUSTER_ID", pinned)
+    cluster.nodes[1].cluster_id = "b" * 32
+    start = f"only cluster {pinned} may answer" if pinned else "different clusters"
+    with Client(cluster.endpoints) as client:
+        for _ in range(2):  # The client remembers the conflict.
+            with pytest.raises(CallFailedError, match=f"{start}: .* is in {'a' * 32}") as caught:
+                client.inspect("r")
+            assert (advice in str(caught.value)) == bool(pinned)
+
+
 def delay_status(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> threading.Event:
     """Returns the event that lets the node answer `Status`."""
     proceed, answer = threading.Event(), node._answer

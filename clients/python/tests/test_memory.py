@@ -38,6 +38,7 @@ def test_client_needs_neither_sockets_nor_variables(memory, monkeypatch):
         raise PermissionError  # The threads of a tracer and its collector survive an OSError.
 
     monkeypatch.setenv("FENCEPOST_CA", "missing")
+    monkeypatch.setenv("FENCEPOST_CLUSTER_ID", "a" * 32)
     monkeypatch.setattr(socket, "socket", refuse)
     with memory.client() as client, client.hold("r") as lease:
         assert lease.token < MemoryCluster.isolated().occupy("r")

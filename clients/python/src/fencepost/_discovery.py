@@ -16,6 +16,9 @@ from .v1.issuer_pb2 import ResponseHeader
 # How long the other nodes may take after the first response. Later responses are still compared.
 _GRACE = 0.2
 _TOKENS_PER_TERM = 1 << 16
+_PINNED_ADVICE = (
+    '; if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md'
+)
 
 
 class KnownCluster:
@@ -69,13 +72,14 @@ class KnownCluster:
         if problem := self._problem(status):
             members = self._strangers | {node: status.header.cluster_id}
             problem += ": " + ", ".join(f"{each} is in {id_}" for each, id_ in members.items())
+            advice = _PINNED_ADVICE if self._required_id else ""
             # DNS may be out of date, and the addresses may now belong to another cluster.
             if not self.cluster_id or any(n.address == n.endpoint for n in self._strangers):
-                self._conflict = problem
-                raise CallFailedError(problem)
+                self._conflict = problem + advice
+                raise CallFailedError(self._conflict)
             if not own:
                 self._strangers = {}
-                raise AttemptError(f"{problem}; DNS may be out of date")
+                raise AttemptError(f"{problem}; DNS may be out of date{advice}")
         if not own:
             if self.cluster_id:
                 if not any(map(router.is_confirmed, statuses)):
