@@ -1,11 +1,14 @@
 """Tests of the adapters with real stacks and databases. `.ci/clients/python stacks` runs them."""
 
+from collections.abc import Callable
+
 import django
 import pytest
 from django.conf import settings
 from django.db import connections
 from support import DIALECTS, Database
 
+from fencepost.guard import _block
 from tests_long.conftest import endpoint  # noqa: F401
 
 # `django_databases` fills in the aliases.
@@ -49,6 +52,15 @@ def forget_connections():
     for connection in connections.all(initialized_only=True):
         connection.close()
         del connections[connection.alias]
+
+
+@pytest.fixture
+def logged(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> Callable[[], list[str]]:
+    """Returns a function that lists the databases whose reads the guard has logged in this test."""
+    monkeypatch.setattr(_block, "_logged", {}, raising=False)
+    return lambda: [line.split('"')[1] for line in caplog.messages if "reads from" in line]
 
 
 @pytest.fixture

@@ -6,16 +6,18 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from django.apps import apps
+from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, transaction
 
 from ..._errors import FencepostError, InvalidArgumentError
-from .._block import IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, Block, refuse_write
+from .._block import IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, Block, log_read, refuse_write
 from .._cursor import Session, run
 from .._dialects import dialect_named
 from .._drivers import IN_ERROR, has_lost_transaction
 from .._errors import TransactionError
 from .._locked_marks import record_locked
 from .._marks import TABLE, Marks, Tokens
+from ._reads import is_outside_fence, keep_reading_from, reading_from
 
 _INSTALL = 'add "fencepost.guard.django" to INSTALLED_APPS and run `manage.py migrate`, or '
 _MIGRATE = (
@@ -36,12 +38,14 @@ def fenced(
 ) -> Block[None]:
     """Returns a block that begins or joins a transaction, and first raises the marks of `tokens`.
 
+    If a router sends a model's writes to the fenced database, the block also reads it there.
+
     Args:
         tokens: A lease, a `Fence`, the group of `hold_all`, or a list.
         using: The alias of the database, as for `atomic`.
         table: The table of marks: its name, or "schema.name".
         issuer: The only issuer to accept. It is assumed for a token without one.
-        unfenced: The aliases of other databases that the block may write to.
+        unfenced: The aliases of other databases that the block may read from and write to.
     """
     if isinstance(unfenced, str) or not all(alias in connections for alias in unfenced):
         raise InvalidArgumentError("unfenced", "must be a list of aliases from DATABASES")
@@ -64,7 +68,7 @@ def raise_mark(
         ):
             raise TransactionError(IN_SAVEPOINT)
         marks = _marks(tokens, table, issuer)
-        _raise(connection, marks)
+        _raise_lasting(connection, marks)
         for lasting in joined.values():
             lasting.append(marks)
 
@@ -90,10 +94,11 @@ def _test_blocks(connection: Any) -> int:
 
 @contextmanager
 def _block(alias: str, marks: Marks, unfenced: Collection[str]) -> Iterator[None]:
-    connection = _managed_connection(alias)
+    with reading_from(alias):  # An enclosing block must not log the queries of a new connection.
+        connection = _managed_connection(alias)
     begins = len(connection.atomic_blocks) == _test_blocks(connection)
     atomic = transaction.atomic(alias) if begins else _savepoint(connection)
-    with atomic, _writing_only_to([alias, *unfenced]):
+    with atomic, _writing_only_to([alias, *unfenced]), reading_from(alias, unfenced):
         # An error of the database, such as a lock timeout, undoes only this block.
         with _aborting(connection, FencepostError):
             _raise(connection, marks)
@@ -119,7 +124,7 @@ def _savepoint(connection: Any) -> Iterator[None]:
         for marks in joined.pop(sid, ()):  # A rollback may have undone them.
             if not connection.needs_rollback:
                 with _aborting(connection):
-                    _raise(connection, marks)
+                    _raise_lasting(connection, marks)
 
 
 @contextmanager
@@ -139,14 +144,28 @@ def _has_failed(connection: Any) -> bool:
     return bool(is_postgres and connection.connection.info.transaction_status == IN_ERROR)
 
 
-def _raise(connection: Any, marks: Marks) -> None:
+def _raise_lasting(connection: Any, marks: Marks) -> None:
+    """Raises the marks, and routes and watches the reads until the transaction ends."""
+    with reading_from(connection.alias):
+        keep_reading_from(connection.alias, _raise(connection, marks))
+    for alias in connections:
+        with suppress(ImproperlyConfigured):  # An unused database may lack its driver.
+            _watch_of(connections[alias])
+
+
+def _raise(connection: Any, marks: Marks) -> Callable[[], bool]:
+    """Returns a function that tells whether the transaction is still open."""
     dialect = dialect_named(connection.vendor)
     _watch_of(connection).fenced = connection.atomic_blocks[0]
     with connection.cursor() as cursor:
         run(marks.raise_all(Session(cursor, dialect), dialect))
-    if not _test_blocks(connection):  # A test may count its callbacks.
-        connection.on_commit(pending := _Pending(connection))
-        record_locked(marks, pending)
+    # A test may count its callbacks. There, a savepoint stands for the transaction.
+    if tests := _test_blocks(connection):
+        sids = [sid for sid in connection.savepoint_ids[:tests] if sid]
+        return lambda: bool(sids) and sids[-1] in connection.savepoint_ids
+    connection.on_commit(pending := _Pending(connection))
+    record_locked(marks, pending)
+    return lambda: pending.is_active
 
 
 class _Pending:
@@ -196,6 +215,8 @@ class _Watch:
         if self.may_write and not any(self.may_write):
             refuse_write(sql, f'the database "{connection.alias}"')
             _warn_of_replica(connection)
+        if not any(self.may_write) and is_outside_fence(connection.alias):
+            log_read(sql, connection.alias, connection.alias)
         try:
             return execute(sql, params, many, context)
         except DatabaseError:

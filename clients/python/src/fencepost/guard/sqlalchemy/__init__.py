@@ -61,7 +61,7 @@ def fenced(
         table: The table of marks: its name, or "schema.name".
         issuer: The only issuer to accept. It is assumed for a token without one.
         bind: The engine to fence, if a session has several.
-        unfenced: The session's other engines that the block may write to.
+        unfenced: The session's other engines that the block may read from and write to.
     """
     target = _resolve(target)
     engines = [_sync_engine(engine) for engine in unfenced]

@@ -135,7 +135,7 @@ def _raise(handle: Handle, watch: Watch, call: Call) -> Connection:
     # For SQLite, SQLAlchemy's manual suggests autocommit with an event that sends BEGIN.
     if not (dialect == "sqlite" and driver.in_transaction) and autocommits(driver, dialect):
         raise TransactionError(_AUTOCOMMIT)
-    watch.fence(handle, connection)
+    watch.fence(handle, connection, call.unfenced)
     run(call.marks.raise_all(_Executor(connection), dialect))
     record_locked(call.marks, connection.get_nested_transaction() or connection.get_transaction())
     # If an enclosing block has raised the same marks, the session has read its rows after that.

@@ -14,7 +14,7 @@ from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.pool import SingletonThreadPool, StaticPool
 
-from .._block import ENDED_INSIDE, NEEDS_ROLLBACK, NOT_COMMITTED, is_write, refuse_write
+from .._block import ENDED_INSIDE, NEEDS_ROLLBACK, NOT_COMMITTED, is_write, log_read, refuse_write
 from .._dialects import dialect_named
 from .._drivers import has_lost_transaction
 from .._errors import TransactionError
@@ -40,13 +40,16 @@ class Watch:
         self.blocks: list[Call] = []
         # Whether a statement has failed since the outermost block began.
         self.has_failed = False
+        # The engines that the blocks of the last fenced transaction have listed in `unfenced`.
+        self.unfenced: set[Engine] = set()
         self._refused: ref[object] | None = None
         # The connections with a raised mark, and the handle's transaction at that time.
         self._fenced: dict[ref[Connection], ref[object]] = {}
 
-    def fence(self, handle: Handle, connection: Connection) -> None:
+    def fence(self, handle: Handle, connection: Connection, unfenced: Collection[Engine]) -> None:
         now: ref[object] = ref(handle.get_transaction())
         self._fenced = {other: then for other, then in self._fenced.items() if then == now}
+        self.unfenced = self.unfenced.union(unfenced) if self._fenced else set(unfenced)
         self._fenced[ref(connection)] = now
         if isinstance(handle, Session):  # It may have begun before the import.
             _on_begin(handle, None, connection)
@@ -147,11 +150,17 @@ def _on_statement(connection: Connection, _cursor: object, statement: str, *_: o
     for handle, watch in _watches_on(connection):
         if handle is not connection and watch.is_refused(handle) and is_write(statement):
             raise TransactionError(NEEDS_ROLLBACK)
-        is_other = watch.blocks and not watch.is_fenced(handle, connection)
-        if is_other and not any(connection.engine in block.unfenced for block in watch.blocks):
+        if watch.is_fenced(handle, connection):
+            continue
+        engine = connection.engine
+        if watch.blocks and not any(engine in block.unfenced for block in watch.blocks):
             if not watch.fenced(handle):
                 raise TransactionError(ENDED_INSIDE)
-            refuse_write(statement, connection.engine)
+            refuse_write(statement, engine)
+        # No block is open during the guard's reload, or after `raise_mark`.
+        if engine not in watch.unfenced and watch.fenced(handle):
+            # The text of a URL hides its password, but not one in its query.
+            log_read(statement, engine.url, str(engine.url).partition("?")[0])
 
 
 @event.listens_for(Engine, "handle_error")

@@ -1,0 +1,123 @@
+"""Sends the reads of a fenced transaction to its database, because a replica may be behind.
+
+Django does not know which aliases are replicas. So a read changes its route only if the
+application's routers show that the fenced database has the model's table and receives its writes.
+"""
+
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from asgiref.local import Local
+from django.db import connections, router
+from django.db.utils import ConnectionRouter
+
+# Like Django's connections, this belongs to one thread. It has these attributes:
+#   blocks: by alias, the argument `unfenced` of the innermost open block.
+#   marked: by alias, a function that returns whether the transaction of `raise_mark` is open.
+#   is_asking: whether the guard is asking the routers where a model's writes go.
+_local = Local(thread_critical=True)
+
+
+@contextmanager
+def reading_from(alias: str, unfenced: Collection[str] = ()) -> Iterator[None]:
+    _install_router()
+    with _setting("blocks", getattr(_local, "blocks", {}) | {alias: unfenced}, {}):
+        yield
+
+
+def keep_reading_from(alias: str, is_open: Callable[[], bool]) -> None:
+    _local.marked = _marked() | {alias: is_open}
+
+
+def is_outside_fence(alias: str) -> bool:
+    """Returns whether a transaction is fenced, but this database is neither fenced nor exempt."""
+    fenced = _fenced()
+    return bool(fenced) and not any(alias in aliases for aliases in (fenced, *fenced.values()))
+
+
+def _fenced() -> dict[str, Collection[str]]:
+    """Returns the fenced aliases, each with its `unfenced`."""
+    return {**dict.fromkeys(_marked(), ()), **getattr(_local, "blocks", {})}
+
+
+def _marked() -> dict[str, Callable[[], bool]]:
+    if marked := getattr(_local, "marked", {}):
+        marked = _local.marked = {alias: is_open for alias, is_open in marked.items() if is_open()}
+    return marked
+
+
+@contextmanager
+def _setting(name: str, value: object, default: object) -> Iterator[None]:
+    before = getattr(_local, name, default)
+    setattr(_local, name, value)
+    try:
+        yield
+    finally:
+        setattr(_local, name, before)
+
+
+class _Router:
+    def __init__(self) -> None:
+        # The pairs of aliases between which a read has been redirected.
+        self._redirected: set[frozenset[str]] = set()
+
+    def db_for_read(self, model: Any, **hints: Any) -> str | None:
+        fenced = _fenced()
+        # A router may run a query itself.
+        if not fenced or getattr(_local, "is_asking", False):
+            return None
+        reader = ConnectionRouter(_other_routers()).db_for_read(model, **hints)
+        for alias, unfenced in fenced.items():
+            # A broken transaction runs no query, and commits nothing.
+            if reader == alias or reader in unfenced or connections[alias].needs_rollback:
+                continue
+            # A router may raise an error to forbid writes. The read then keeps its route.
+            with suppress(Exception), _setting("is_asking", True, False):
+                if _has_table(alias, model) and _ask("db_for_write", model, **hints) == alias:
+                    self._redirected.add(frozenset((reader, alias)))
+                    return alias
+        # After None, Django would ask the routers again, and they might pick another replica.
+        return reader
+
+    def allow_relation(self, first: Any, second: Any, **hints: Any) -> bool | None:
+        """By default, Django would refuse to relate a redirected object to one of the replica."""
+        if frozenset((first._state.db, second._state.db)) not in self._redirected:
+            return None
+        answer = _ask("allow_relation", first, second, **hints)
+        return answer is None or bool(answer)
+
+
+_ROUTER = _Router()
+
+
+def _install_router() -> None:
+    """Runs for each fence, because `override_settings` replaces the routers."""
+    if router.routers and router.routers[0] is not _ROUTER:
+        router.routers = [_ROUTER, *_other_routers()]  # Other threads may be using the old list.
+
+
+def _other_routers() -> list[Any]:
+    return [each for each in router.routers if each is not _ROUTER]
+
+
+def _ask(method: str, /, *arguments: Any, **hints: Any) -> object:
+    """Returns the first explicit answer of the application's routers, without Django's default."""
+    for each in _other_routers():
+        if hasattr(each, method):
+            answer = getattr(each, method)(*arguments, **hints)
+            # Django skips any empty alias, but takes False as a verdict on a relation.
+            if answer or (answer is not None and method == "allow_relation"):
+                return answer
+    return None
+
+
+def _has_table(alias: str, model: Any) -> bool:
+    if not model._meta.managed:
+        return False
+    if hasattr(model._meta, "concrete_model"):  # The database cache only imitates a model.
+        # A proxy and the table of a many-to-many field migrate with the model that they belong to.
+        model = model._meta.auto_created or model._meta.concrete_model
+        if not model._meta.can_migrate(alias):
+            return False
+    return router.allow_migrate_model(alias, model)
