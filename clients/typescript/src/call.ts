@@ -143,8 +143,9 @@ export class Calls implements Transport {
     const { signal, isBackground, onFailure, onAnyFailure, onUnknownEffect, onMessage } = parameters;
     const { method, begun } = retries.call;
     const { node } = attempt;
-    const error = node && (node.isForeign || this.#router.mayBeReused(node)) ? asOtherCluster(node, caught) : caught;
-    const isOldNode = method === Tickets.method.resume.name && !node?.isForeign && isUnimplemented(error);
+    const mayBeForeign = node && (node.foreignId !== undefined || this.#router.mayBeReused(node));
+    const error = mayBeForeign ? asOtherCluster(this.cluster, node, caught) : caught;
+    const isOldNode = method === Tickets.method.resume.name && !node?.foreignId && isUnimplemented(error);
     const hadNoEffect = error instanceof CallFailedError && (isOldNode || !error.canHaveHadEffect) && !signal?.aborted;
     if (node && !hadNoEffect) {
       retries.canHaveHadEffect = true;
@@ -246,10 +247,10 @@ function silence(): StatusError {
 }
 
 /** Makes the refusal of a foreign or outdated node retryable. It has no header, so it may be from any cluster. */
-function asOtherCluster({ label, isForeign }: Node, error: unknown): unknown {
+function asOtherCluster(cluster: KnownCluster, { label, foreignId }: Node, error: unknown): unknown {
   if (!(error instanceof StatusError)) return error;
   const { canHaveHadEffect } = error;
   if (isRetryable(error)) return error;
-  const problem = isForeign ? "belongs to another cluster" : "is no longer a member";
+  const problem = foreignId ? cluster.withAdvice(`belongs to another cluster, ${foreignId}`) : "is no longer a member";
   return new StatusError(`${label} ${problem}`, status.UNAVAILABLE, undefined, canHaveHadEffect);
 }

@@ -13,6 +13,7 @@ const GRACE_MS = 200;
 /** Each Raft term adds 2^16 to the tokens. */
 const TOKEN_TERM_SHIFT = 16n;
 const TWO_CLUSTERS = "the endpoints belong to different clusters";
+const PIN_ADVICE = 'if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md';
 const AFTER_ACQUIRE = [Issuer.method.renew.name, Issuer.method.release.name, Issuer.method.withdraw.name];
 
 export type NodeStatus = StatusResponse & { header: ResponseHeader; node: Node };
@@ -51,7 +52,10 @@ export class KnownCluster {
     this.#noteOrigin(node, header);
     if (header.clusterId !== this.id) {
       if (!this.router.mayBeReused(node)) this.#verified = false;
-      throw new StatusError(`${node.label} belongs to cluster ${header.clusterId}`, status.UNAVAILABLE);
+      throw new StatusError(
+        this.withAdvice(`${node.label} belongs to cluster ${header.clusterId}`),
+        status.UNAVAILABLE,
+      );
     }
     if (header.appliedIndex > this.appliedIndex) this.appliedIndex = header.appliedIndex;
   }
@@ -73,8 +77,8 @@ export class KnownCluster {
     const first = answers[0]!;
     const { clusterId, issuer } = first.header;
     const conflict = (problem: string) => {
-      const message = describe(problem, answers);
-      if (mayPass) return new StatusError(`${message}; DNS may be out of date`, status.UNAVAILABLE);
+      const message = this.withAdvice(describe(problem, answers) + (mayPass ? "; DNS may be out of date" : ""));
+      if (mayPass) return new StatusError(message, status.UNAVAILABLE);
       this.#conflict = { error: new CallFailedError(message), answers };
       return this.#conflict.error;
     };
@@ -103,6 +107,11 @@ export class KnownCluster {
     }
     for (const answer of all) if (!answers.includes(answer)) this.router.avoid(answer.node);
     return first;
+  }
+
+  /** Completes a message about a node of another cluster, if a cluster is required. */
+  withAdvice(message: string): string {
+    return this.requiredId ? `${message}; cluster ${this.requiredId} is pinned; ${PIN_ADVICE}` : message;
   }
 
   close(): void {
@@ -158,9 +167,9 @@ export class KnownCluster {
     if (node.isLearned && clusterId !== this.id) {
       // The user has not configured this address, so it is no conflict.
       this.router.drop(node);
-      throw new StatusError(`${node.label} belongs to cluster ${clusterId}`, status.UNAVAILABLE);
+      throw new StatusError(this.withAdvice(`${node.label} belongs to cluster ${clusterId}`), status.UNAVAILABLE);
     }
-    if (this.requiredId) node.isForeign = clusterId !== this.requiredId;
+    if (this.requiredId) node.foreignId = clusterId === this.requiredId ? undefined : clusterId;
   }
 
   #compareLate(late: NodeStatus, earlier: NodeStatus[]): void {
@@ -171,7 +180,7 @@ export class KnownCluster {
       return;
     }
     const answers = [...earlier, late];
-    this.#conflict = { error: new CallFailedError(describe(TWO_CLUSTERS, answers)), answers };
+    this.#conflict = { error: new CallFailedError(this.withAdvice(describe(TWO_CLUSTERS, answers))), answers };
     this.#verified = false;
   }
 }

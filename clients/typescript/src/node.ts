@@ -49,8 +49,8 @@ export const hostOf = (name: string) => name.replace(/^\[|\]?:\d+$/g, "");
 
 /** One node: one IP `address` of a configured or learned `name`. Both have a port. */
 export class Node {
-  /** Whether its last response was from another cluster than the required one. */
-  isForeign = false;
+  /** The cluster of its last response, if another one is required. */
+  foreignId: string | undefined;
   /** Whether its name comes from the list of members, and not from the endpoints. */
   isLearned = false;
   /** When an attempt last failed here, by `nowMs`. */

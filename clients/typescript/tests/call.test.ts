@@ -124,14 +124,25 @@ test("endpoints of two clusters fail this call and all later ones", async (t) =>
   const { client, nodes, inspect } = await fakeCluster(t, 2);
   await client.inspect("a");
   inspect.nodes[0]!.header.clusterId = OTHER_CLUSTER;
-  await assert.rejects(client.inspect("a"), /different clusters/);
+  await assert.rejects(client.inspect("a"), /different clusters(?!.*pinned)/i);
   for (const node of nodes) node.header.clusterId = OTHER_CLUSTER;
   await assert.rejects(client.inspect("a"), /different clusters/);
 });
 
 test("clusterId refuses any other cluster", async (t) => {
   const { client } = await fakeCluster(t, 1, { clusterId: OTHER_CLUSTER });
-  await assert.rejects(client.inspect("a"), /only cluster b+ may answer/);
+  await assert.rejects(client.inspect("a"), {
+    name: "CallFailedError",
+    message:
+      /only cluster b+ may answer: .* cluster a+;.* if the cluster was formed anew, see "Pinned applications" in docs\/repairing-a-cluster\.md/,
+  });
+});
+
+test("with clusterId, the error after a cluster was formed anew names both ids and the runbook", async (t) => {
+  const { client, node } = await fakeCluster(t, 1, { clusterId: "a".repeat(32) });
+  await client.inspect("a");
+  node.header.clusterId = OTHER_CLUSTER;
+  await assert.rejects(client.inspect("a"), /cluster b+; cluster a+ is pinned; .*"Pinned applications"/);
 });
 
 test("with clusterId, the first call waits for no other endpoint, but a late response still counts", async (t) => {
@@ -177,7 +188,7 @@ test("with clusterId, renewals and cleanup continue at that cluster despite a co
     late.respond();
     await assert.rejects(
       until(async () => !(await client.inspect("a"))),
-      /different clusters/,
+      /different clusters.*"Pinned applications"/,
     );
     step(TTL_MS / 2);
     await until(() => renew.requests.length > 0);

@@ -186,3 +186,10 @@ test("the maximum hold moves from now, also for a group and for a hold that had 
   await until(async () => !(await client.inspect("b")).grant && !(await client.inspect("c")).grant);
   await assert.rejects(group.release(), /maximum hold of 1 ms/);
 });
+
+test("a MemoryCluster ignores the pinned cluster of the environment", async (t) => {
+  const { env } = process;
+  t.after(() => (process.env = env));
+  process.env = { ...env, FENCEPOST_CLUSTER_ID: "b".repeat(32) };
+  assert.equal(await memory().client.hold("a", () => "held"), "held");
+});
