@@ -124,3 +124,18 @@ test("Knex: a failed commit is reported, and the options reach the transaction",
   const { pool } = knex.client as { pool: { numUsed(): number } };
   await until(() => Promise.resolve(pool.numUsed() === 0));
 });
+
+for (const dialect of DIALECTS) {
+  test(`Knex (${dialect}): a token or a name in a refusal is not taken for an error of the database`, async (t) => {
+    const { knex, admit } = await database(t, dialect);
+    // With a trigger, the refusal is an error, in which Knex quotes the statement's parameters.
+    if (dialect === "sqlite") {
+      await knex.raw(`CREATE TRIGGER refusing BEFORE INSERT ON fencing_marks WHEN NEW.token < 40001
+        BEGIN SELECT RAISE(ABORT, 'fencepost: stale fencing token'); END`);
+    }
+    for (const resource of ["1213", "42P01", "no such table: fencing_marks"]) {
+      await admit(40001n, resource);
+      for (const token of [1020n, 1146n, 1213n, 1305n, 1690n]) await assert.rejects(admit(token, resource), stale);
+    }
+  });
+}

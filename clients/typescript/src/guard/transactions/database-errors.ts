@@ -24,9 +24,14 @@ function original(error: unknown): { code: string; message: string } {
   return { code: String(code), message: String(inner.originalMessage ?? inner.message) };
 }
 
+/** Knex puts the statement before SQLite's message, with each name in quotes. So no quote may follow these words. */
+const SQLITE_NO_TABLE = /no such table: [^']*$/;
+const SQLITE_NO_SAVEPOINT = /no such savepoint: [^']*$/;
+const SQLITE_REFUSAL = /fencepost: (stale fencing token|issuer change refused)[^']*$/;
+
 export function isMissingTable(dialect: Dialect, error: unknown): boolean {
   const { code, message } = original(error);
-  return dialect === "sqlite" ? message.includes("no such table: ") : code === (dialect === "mysql" ? "1146" : "42P01");
+  return dialect === "sqlite" ? SQLITE_NO_TABLE.test(message) : code === (dialect === "mysql" ? "1146" : "42P01");
 }
 
 /** MariaDB can compare a row with the transaction's snapshot itself. */
@@ -58,12 +63,12 @@ export const isUnpreparable = (error: unknown): boolean => original(error).code 
 
 /** Whether a trigger of `fencepost guard sql` has refused the token. */
 export function isTriggerRefusal(error: unknown): boolean {
-  return /fencepost: (stale fencing token|issuer change refused)/.test(original(error).message);
+  return SQLITE_REFUSAL.test(original(error).message);
 }
 
 export function isMissingSavepoint(error: unknown): boolean {
   const { code, message } = original(error);
-  return ["3B001", "1305"].includes(code) || message.includes("no such savepoint: ");
+  return ["3B001", "1305"].includes(code) || SQLITE_NO_SAVEPOINT.test(message);
 }
 
 /** Whether pg or mysql2 has refused a statement because the connection was lost earlier. These errors have no code. */
