@@ -1,4 +1,4 @@
-// Transactions that raise several marks, and the choice between MySQL's one statement and its three.
+// Transactions that raise several marks, and MySQL's check of the snapshot.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -29,26 +29,51 @@ const oldSnapshot = (resource: string) => ({ name: "OldSnapshotError", resource,
 const group = (token: bigint, size: number, prefix = "r") =>
   Array.from({ length: size }, (_, n) => fence(token, prefix + String(n).padStart(5, "0")));
 
-/** Returns the URL of a proxy, and counts how often a client sends after the server has answered. */
+/** Returns a proxy that records what clients send, and counts how often they send after the server has answered. */
 async function countingProxy(t: TestContext, target: string) {
   const url = new URL(target);
   const port = Number(url.port);
-  const proxy = { url: "", roundTrips: 0 };
+  const proxy = { url: "", roundTrips: 0, sent: "", rewrite: (packet: Buffer): Buffer => packet };
   const server = createServer({ noDelay: true }, (client) => {
     const upstream = connect({ host: url.hostname, port, noDelay: true });
     let isAnswered = true;
     upstream.on("data", () => (isAnswered = true)).on("error", () => client.destroy());
     client.on("error", () => upstream.destroy());
-    client.on("data", () => {
+    client.on("end", () => upstream.end());
+    client.on("data", (packet: Buffer) => {
       if (isAnswered) proxy.roundTrips += 1;
       isAnswered = false;
+      proxy.sent += packet.toString("latin1");
+      upstream.write(proxy.rewrite(packet));
     });
-    client.pipe(upstream).pipe(client);
+    upstream.pipe(client);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close());
   url.port = String((server.address() as AddressInfo).port);
   return Object.assign(proxy, { url: url.href });
+}
+
+/** Imitates a MySQL server whose BEGIN takes the snapshot. A packet has a header of four bytes, and 3 means a query. */
+function withSnapshotAtBegin(packet: Buffer): Buffer {
+  if (!/^(begin|start transaction);?$/i.test(packet.toString("latin1", 5))) return packet;
+  const query = "START TRANSACTION WITH CONSISTENT SNAPSHOT";
+  return Buffer.concat([Buffer.from([query.length + 1, 0, 0, 0, 3]), Buffer.from(query)]);
+}
+
+/** Lets `begin` wait for a holder of the mark "a", and expects the refusal of its snapshot. */
+async function assertRefusedAfterWaiting({ knex, admit }: Database, begin: () => Promise<unknown>): Promise<void> {
+  await admit(1n);
+  const waiting = async () => {
+    const [[{ Status }]] = await knex.raw<[{ Status: string }[]]>("SHOW ENGINE INNODB STATUS");
+    return /^TRANSACTIONS$.*^LOCK WAIT/ms.test(Status);
+  };
+  const { refused } = await onKnex.fenced(knex, fence(1n), async () => {
+    const refused = assert.rejects(begin(), oldSnapshot("a"));
+    await until(waiting);
+    return { refused };
+  });
+  await refused;
 }
 
 async function marksOf({ knex }: Database): Promise<Record<string, number>> {
@@ -87,13 +112,14 @@ for (const [name, dialects, create] of stacks) {
           await run();
           return proxy.roundTrips;
         };
-        // Drizzle checks that a transaction of Postgres.js can commit.
-        const expected = name === "Postgres.js" ? 4 : 3;
+        const forMarks = dialect === "mysql" ? 3 : 1;
+        // Besides BEGIN and COMMIT, Drizzle checks that a transaction of Postgres.js can commit.
+        const expected = forMarks + (name === "Postgres.js" ? 3 : 2);
         for (const size of [1, 1000]) assert.equal(await count(() => raise(group(1n, size))), expected);
         assert.equal(await count(() => raise([...group(1n, 2), ...group(1n, 2)])), expected);
         let round = 0;
         const withNew = () => raise([...group(1n, 2), fence(1n, `new ${round++}`)]);
-        assert.equal(await count(withNew), dialect === "mysql" ? expected + 1 : expected);
+        assert.equal(await count(withNew), expected);
         const joined = (size: number) => () =>
           stack.begin(stack.database, (tx) => stack.raise(tx, group(1n, size)).then(nothing));
         assert.equal(await count(joined(1000)), await count(joined(1)));
@@ -140,6 +166,30 @@ for (const [name, dialects, create] of stacks) {
     });
 
     if (dialect !== "mysql") continue;
+
+    // With several primaries, a savepoint after the mark can make the server forget that it has rolled back.
+    test(`${name}: a block that begins its transaction sets no savepoint`, async (t) => {
+      const { proxy, raise } = await open(t);
+      await raise([fence(1n)]);
+      assert.match(proxy.sent, /fencing_marks.*commit/is);
+      assert.doesNotMatch(proxy.sent, /savepoint/i);
+    });
+
+    test(`${name}: an old snapshot is refused if BEGIN has taken it`, async (t) => {
+      const { observer, proxy, raise } = await open(t);
+      proxy.rewrite = withSnapshotAtBegin;
+      await assertRefusedAfterWaiting(observer, () => raise([fence(1n)]));
+    });
+
+    for (const event of ["BEFORE INSERT", "AFTER UPDATE"]) {
+      test(`${name}: no block runs with an old snapshot that a trigger has taken ${event}`, async (t) => {
+        const { observer, raise } = await open(t);
+        await observer.admit(1n, "0");
+        await observer.knex.raw(`CREATE TRIGGER reading ${event} ON fencing_marks FOR EACH ROW
+          SELECT COUNT(*) INTO @accounts FROM accounts`);
+        await assertRefusedAfterWaiting(observer, () => raise([fence(1n, "0"), fence(1n)]));
+      });
+    }
 
     test(`${name}: a refused group with a new mark causes no deadlock`, async (t) => {
       const { observer, raise } = await open(t);
@@ -256,15 +306,7 @@ const earlyReaders: Record<string, (t: TestContext, url: string) => Promise<unkn
 
 for (const [name, begin] of Object.entries(earlyReaders)) {
   test(`${name} is refused if it has waited for the previous holder`, async (t) => {
-    const { url, knex, admit } = await database(t, "mysql");
-    await admit(1n);
-    const waiting = () =>
-      knex("information_schema.processlist").whereRaw("db = DATABASE() AND info LIKE 'INSERT%'").first();
-    const { refused } = await onKnex.fenced(knex, fence(1n), async () => {
-      const refused = assert.rejects(begin(t, url), oldSnapshot("a"));
-      await until(waiting);
-      return { refused };
-    });
-    await refused;
+    const observer = await database(t, "mysql");
+    await assertRefusedAfterWaiting(observer, () => begin(t, observer.url));
   });
 }
