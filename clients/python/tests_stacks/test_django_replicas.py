@@ -4,6 +4,7 @@ import unittest
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
@@ -13,6 +14,7 @@ from asgiref.sync import async_to_sync
 from django.core.cache.backends.db import DatabaseCache
 from django.db import IntegrityError, connections, models, router, transaction
 from django.test import TestCase, override_settings
+from django.utils.functional import SimpleLazyObject
 from models import Account, Entry
 from support import DIALECTS, Database, fence, only
 
@@ -44,6 +46,12 @@ Post = model(
 @pytest.fixture
 def dialect() -> str:
     return "sqlite"
+
+
+@pytest.fixture
+def other(dialect: str, tmp_path: Path) -> Iterator[Database]:
+    with Database.create(dialect, tmp_path / "other") as database:
+        yield database
 
 
 @pytest.fixture
@@ -108,6 +116,46 @@ def test_redirected_object_can_be_related_to_one_of_the_replica(post: Any, route
     routes.allow_relation = Mock(return_value=False)
     with pytest.raises(ValueError, match="prevents this relation"):
         post.topic = tag
+
+
+def test_router_that_relates_only_within_an_alias_keeps_working(post: Any, routes: Any) -> None:
+    routes.allow_relation = lambda first, second, **_: first._state.db == second._state.db
+    earlier = Tag.objects.get()
+    with fenced(fence(5)):
+        post.topic = tag = Tag.objects.get()
+        source_of_tag = tag._state.db
+        post.topic = SimpleLazyObject(lambda: tag)
+        Post.objects.get().tags.add(earlier)
+    assert (post._state.db, tag._state.db) == ("other", source_of_tag)
+
+
+@pytest.mark.parametrize(("route", "expected"), [(None, "other"), ("other", "default")])
+def test_read_without_a_route_follows_only_an_object_of_using(
+    post: Any, routes: Any, route: str | None, expected: str
+) -> None:
+    routes.db_for_read = lambda kind, **_: route if kind is Post else None
+    post = Post.objects.get() if route else Post.objects.using("other").get()
+    with fenced(fence(5)):
+        assert post.topic._state.db == expected
+        post.refresh_from_db()
+    assert post._state.db == expected
+
+
+def test_database_of_another_vendor_keeps_its_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connections["other"], "vendor", "warehouse")
+    with fenced(fence(5)):
+        assert source() == "other"
+
+
+def test_raise_mark_ignores_a_backend_that_cannot_load(
+    db: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "unloadable.py").write_text("raise OSError('no native library')")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setitem(connections.settings, "unused", {"ENGINE": "unloadable"})
+    with transaction.atomic():
+        raise_mark(fence(5))
+    assert db.marks() == [5]
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ application's routers show that the fenced database has the model's table and re
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
+from copy import copy
 from typing import Any
 
 from asgiref.local import Local
@@ -59,33 +60,42 @@ def _setting(name: str, value: object, default: object) -> Iterator[None]:
 
 class _Router:
     def __init__(self) -> None:
-        # The pairs of aliases between which a read has been redirected.
-        self._redirected: set[frozenset[str]] = set()
+        # The pairs of a replica and a fenced alias between which a read has been redirected.
+        self._redirected: set[tuple[str, str]] = set()
 
     def db_for_read(self, model: Any, **hints: Any) -> str | None:
         fenced = _fenced()
         # A router may run a query itself.
         if not fenced or getattr(_local, "is_asking", False):
             return None
-        reader = ConnectionRouter(_other_routers()).db_for_read(model, **hints)
+        chosen = _ask("db_for_read", model, **hints)
+        reader = chosen or ConnectionRouter([]).db_for_read(model, **hints)
         for alias, unfenced in fenced.items():
             # A broken transaction runs no query, and commits nothing.
             if reader == alias or reader in unfenced or connections[alias].needs_rollback:
                 continue
             # A router may raise an error to forbid writes. The read then keeps its route.
             with suppress(Exception), _setting("is_asking", True, False):
-                if _has_table(alias, model) and _ask("db_for_write", model, **hints) == alias:
-                    self._redirected.add(frozenset((reader, alias)))
+                if (
+                    (chosen or not _came_from_using(hints.get("instance")))
+                    and connections[reader].vendor == connections[alias].vendor
+                    and _has_table(alias, model)
+                    and _ask("db_for_write", model, **hints) == alias
+                ):
+                    self._redirected.add((reader, alias))
                     return alias
         # After None, Django would ask the routers again, and they might pick another replica.
         return reader
 
     def allow_relation(self, first: Any, second: Any, **hints: Any) -> bool | None:
-        """By default, Django would refuse to relate a redirected object to one of the replica."""
-        if frozenset((first._state.db, second._state.db)) not in self._redirected:
+        """Also allows what the routers would allow if no read had been redirected."""
+        aliases = first._state.db, second._state.db
+        replica, fenced = aliases if aliases in self._redirected else aliases[::-1]
+        if (replica, fenced) not in self._redirected:
             return None
-        answer = _ask("allow_relation", first, second, **hints)
-        return answer is None or bool(answer)
+        allows = ConnectionRouter(_other_routers()).allow_relation
+        twins = (_as_read_from(replica, each) for each in (first, second))
+        return allows(first, second, **hints) or allows(*twins, **hints)
 
 
 _ROUTER = _Router()
@@ -101,15 +111,23 @@ def _other_routers() -> list[Any]:
     return [each for each in router.routers if each is not _ROUTER]
 
 
-def _ask(method: str, /, *arguments: Any, **hints: Any) -> object:
+def _ask(method: str, model: Any, /, **hints: Any) -> str | None:
     """Returns the first explicit answer of the application's routers, without Django's default."""
-    for each in _other_routers():
-        if hasattr(each, method):
-            answer = getattr(each, method)(*arguments, **hints)
-            # Django skips any empty alias, but takes False as a verdict on a relation.
-            if answer or (answer is not None and method == "allow_relation"):
-                return answer
-    return None
+    methods = (getattr(each, method) for each in _other_routers() if hasattr(each, method))
+    return next(filter(None, (route(model, **hints) for route in methods)), None)
+
+
+def _came_from_using(instance: Any) -> bool:
+    """Returns whether an object is from another database than the routers choose for its model."""
+    if instance is None or not instance._state.db:
+        return False
+    return bool(instance._state.db != router.db_for_read(instance.__class__))
+
+
+def _as_read_from(alias: str, instance: Any) -> Any:
+    twin = copy(instance)  # Django also copies `_state`.
+    twin._state.db = alias
+    return twin
 
 
 def _has_table(alias: str, model: Any) -> bool:

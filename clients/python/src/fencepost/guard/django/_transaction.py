@@ -6,7 +6,6 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from django.apps import apps
-from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, transaction
 
 from ..._errors import FencepostError, InvalidArgumentError
@@ -149,7 +148,7 @@ def _raise_lasting(connection: Any, marks: Marks) -> None:
     with reading_from(connection.alias):
         keep_reading_from(connection.alias, _raise(connection, marks))
     for alias in connections:
-        with suppress(ImproperlyConfigured):  # An unused database may lack its driver.
+        with suppress(Exception):  # An unused database may lack its driver or a native library.
             _watch_of(connections[alias])
 
 
