@@ -16,6 +16,9 @@ import java.util.Map;
  */
 final class KnownCluster {
   private static final int TOKEN_TERM_SHIFT = 16;
+  private static final String PINNED_ADVICE =
+      "; if the cluster was formed anew, see \"Pinned applications\" in"
+          + " docs/repairing-a-cluster.md";
 
   private final String requiredId;
   private volatile ResponseHeader newest = ResponseHeader.getDefaultInstance();
@@ -115,8 +118,8 @@ final class KnownCluster {
           if (!id.equals(expected)) {
             throw new CallFailedException(
                 Status.FAILED_PRECONDITION,
-                "different clusters: %s belongs to cluster %s, not to %s"
-                    .formatted(node, id, expected));
+                "different clusters: %s belongs to cluster %s, not to %s%s"
+                    .formatted(node, id, expected, requiredId == null ? "" : PINNED_ADVICE));
           }
         });
     if (!expected.equals(id())) {

@@ -156,6 +156,25 @@ class CallTest {
   }
 
   @Test
+  void onlyAPinnedClientPointsToTheRunbook() throws Exception {
+    String old = cluster.ids.get(0);
+    var running = cluster.client(options -> options.clusterId(old));
+    running.inspect("r");
+    cluster.ids.replaceAll(id -> OTHER);
+    String end =
+        " belongs to cluster %s, not to %s; if the cluster was formed anew,".formatted(OTHER, old)
+            + " see \"Pinned applications\" in docs/repairing-a-cluster.md";
+    for (var pinned : List.of(running, cluster.client(options -> options.clusterId(old)))) {
+      String message = assertThrows(CallFailedException.class, () -> pinned.hold("r")).getMessage();
+      assertTrue(message.startsWith("different clusters: ") && message.endsWith(end), message);
+    }
+
+    cluster.ids.set(0, old);
+    String message = assertRefusedSoon(client).getMessage();
+    assertTrue(message.matches("different clusters: .*, not to \\p{XDigit}{32}"), message);
+  }
+
+  @Test
   void requiredClusterWaitsForNoOtherEndpoint() throws Exception {
     cluster.script = call -> call.node() == 1 ? FakeCluster.SILENCE : null;
     // Otherwise, no trial could take less than 200 ms.
@@ -183,14 +202,16 @@ class CallTest {
     assertRefusedSoon(pinned);
   }
 
-  private static void assertRefusedSoon(FencepostClient pinned) {
+  private static CallFailedException assertRefusedSoon(FencepostClient caller) {
     Executable repeat =
         () -> {
           for (Deadline end = Deadline.after(60_000); !end.hasPassed(); ) {
-            pinned.inspect("r");
+            caller.inspect("r");
           }
         };
-    assertEquals(Status.Code.FAILED_PRECONDITION, failure(repeat));
+    var refusal = assertThrows(CallFailedException.class, repeat);
+    assertEquals(Status.Code.FAILED_PRECONDITION, refusal.code());
+    return refusal;
   }
 
   @Test

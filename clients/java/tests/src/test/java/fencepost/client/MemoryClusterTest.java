@@ -12,6 +12,7 @@ import fencepost.v1.IssuerOuterClass.WatchResponse;
 import io.grpc.Status;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
@@ -42,6 +43,13 @@ class MemoryClusterTest {
     cluster.revoke("r");
     assertTrue(waiter.get().token() > token);
     assertEquals(Optional.of("test"), waiter.get().sequencer().issuer());
+  }
+
+  @Test
+  void ignoresAPinnedClusterId() throws Exception {
+    var options = ClientOptions.fromEnv(Map.of("FENCEPOST_CLUSTER_ID", "b".repeat(32)));
+    long token = cluster.client(options).hold("r").token();
+    assertEquals(token, client.inspect("r").token().orElseThrow());
   }
 
   @Test

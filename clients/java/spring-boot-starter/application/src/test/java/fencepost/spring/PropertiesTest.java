@@ -52,6 +52,7 @@ class PropertiesTest {
   @Test
   void missingAndBlankVariablesLeaveTheDefaults() {
     assertSameAsFromEnv(Map.of());
+    assertSameAsFromEnv(Map.of("FENCEPOST_CLUSTER_ID", ""));
     var blank = new HashMap<>(VARIABLES);
     blank.replaceAll((name, value) -> " ");
     assertSameAsFromEnv(blank);
