@@ -1,5 +1,7 @@
 package fencepost.stacks.tests;
 
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
 import fencepost.guard.FencingTokens;
 import fencepost.guard.JdbcGuard;
 import fencepost.guard.MarksTable;
@@ -75,6 +77,13 @@ record Database(String dialect, String url) {
     }
   }
 
+  /** In MySQL, shows the order by undoing the table's only mark, which must be new. */
+  static void assertSavepointPrecedesMark(Connection connection) throws SQLException {
+    assertEquals(1, rows(connection, List.of("fencing_marks")).size());
+    execute(connection, "ROLLBACK TO SAVEPOINT fencepost_block");
+    assertEquals(List.of(), rows(connection, List.of("fencing_marks")));
+  }
+
   /** Returns the sorted rows, without the column {@code version}, which counts flushes. */
   static List<String> rows(Connection connection, List<String> tables) throws SQLException {
     var rows = new ArrayList<String>();
@@ -110,6 +119,16 @@ record Database(String dialect, String url) {
     try (Connection connection = connect()) {
       new JdbcGuard().fenced(connection, tokens, fenced -> add(fenced, 10));
     }
+  }
+
+  /** Returns when this many transactions of MySQL wait for a lock. */
+  void awaitLockWaiters(int waiters) throws SQLException, InterruptedException {
+    String count =
+        "SELECT COUNT(*) FROM information_schema.innodb_trx JOIN information_schema.processlist"
+            + " ON id = trx_mysql_thread_id WHERE trx_state = 'LOCK WAIT' AND db = DATABASE()";
+    do {
+      Thread.sleep(200); // The server refreshes this table only after 100 ms without a read.
+    } while (number(count) < waiters);
   }
 
   long balance() throws SQLException {

@@ -272,12 +272,7 @@ class GroupsTest {
   private Future<Void> waiting(FencingTokens tokens, int waiters) throws Exception {
     var task = new FutureTask<Void>(() -> guard.fencedCall(pool, tokens, connection -> null));
     new Thread(task).start();
-    String count =
-        "SELECT COUNT(*) FROM information_schema.innodb_trx JOIN information_schema.processlist"
-            + " ON id = trx_mysql_thread_id WHERE trx_state = 'LOCK WAIT' AND db = DATABASE()";
-    do {
-      Thread.sleep(200); // The server refreshes this table only after 100 ms without a read.
-    } while (database.number(count) < waiters);
+    database.awaitLockWaiters(waiters);
     return task;
   }
 

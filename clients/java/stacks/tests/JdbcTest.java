@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
+import fencepost.guard.FencingTokens;
+import fencepost.guard.ForeignTokenException;
 import fencepost.guard.JdbcGuard;
 import fencepost.guard.MarksTable;
 import fencepost.guard.MissingTableException;
@@ -148,6 +150,27 @@ class JdbcTest {
       connection.commit();
     }
     assertEquals(6, database.mark());
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"mariadb", "mysql"})
+  void savepointPrecedesTheMark(String driver) throws Exception {
+    open(driver);
+    guard.fenced(pool, token(5), Database::assertSavepointPrecedesMark);
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"postgresql", "mariadb", "mysql", "sqlite", "h2"})
+  void tokensAndNamesAreNotTakenForErrorCodes(String driver) throws Exception {
+    open(driver);
+    for (long code : new long[] {1020, 1146, 1176, 1213, 1305, 1690, 40001, 42102}) {
+      String name = code + " 42P01 25P02 no such table";
+      database.deposit(token(name, code + 1));
+      var stale = FencingTokens.of(token(name, code), token(code));
+      assertThrows(StaleTokenException.class, () -> guard.fenced(pool, stale, c -> {}));
+      var foreign = new Sequencer(code, name, Optional.of(name));
+      assertThrows(ForeignTokenException.class, () -> guard.fenced(pool, foreign, c -> {}));
+    }
   }
 
   /** A deadlock has the same effect as this ROLLBACK. */

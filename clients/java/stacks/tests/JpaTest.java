@@ -93,6 +93,12 @@ class JpaTest {
         });
   }
 
+  @Test
+  void savepointPrecedesTheMark() throws Exception {
+    open("mariadb");
+    guard.fenced(session, token(5), () -> session.doWork(Database::assertSavepointPrecedesMark));
+  }
+
   @ParameterizedTest
   @MethodSource("drivers")
   void reloadsEntitiesAndTheirCollections(String driver) throws Exception {

@@ -12,8 +12,10 @@ import fencepost.guard.StaleTokenException;
 import fencepost.guard.TransactionMisuseException;
 import java.io.IOException;
 import java.sql.Connection;
+import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -25,6 +27,7 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.UnexpectedRollbackException;
@@ -200,6 +203,21 @@ abstract class SpringCases {
     service.required(() -> TransactionSynchronizationManager.registerSynchronization(listener));
     assertTrue(errors.toString().contains("REQUIRES_NEW"), errors::toString);
     assertEquals(100, database.balance());
+  }
+
+  @Test
+  void savepointPrecedesTheMark() throws Throwable {
+    open("mariadb");
+    var source = context.getBean(DataSource.class);
+    FencedBlock<SQLException> check =
+        () -> Database.assertSavepointPrecedesMark(DataSourceUtils.getConnection(source));
+    guard.fenced(token(5), check);
+    guard.fenced(token(5), () -> guard.fenced(token(5), check));
+    service.required(
+        () -> {
+          guard.raiseMark(token(5));
+          check.run();
+        });
   }
 
   /** A deadlock has the same effect as this ROLLBACK. */
