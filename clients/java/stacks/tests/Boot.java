@@ -46,6 +46,16 @@ class Boot {
       code.execute();
     }
 
+    @Transactional(readOnly = true, propagation = Propagation.REQUIRES_NEW)
+    public void readOnlyRequiresNew(Executable code) throws Throwable {
+      code.execute();
+    }
+
+    @Transactional(readOnly = true, propagation = Propagation.NOT_SUPPORTED)
+    public void readOnlyNotSupported(Executable code) throws Throwable {
+      code.execute();
+    }
+
     @Transactional(propagation = Propagation.NEVER)
     public void withoutProxy(Executable code) throws Throwable {
       required(code);
