@@ -22,6 +22,8 @@ struct Inner {
     elapsed: Duration,
     cause: Option<Cause>,
     leader: Option<Address>,
+    /// The client accepts only one cluster id.
+    is_pinned: bool,
 }
 
 /// The kind of a failure.
@@ -141,6 +143,7 @@ impl Error {
             elapsed: Duration::ZERO,
             cause: None,
             leader: None,
+            is_pinned: false,
         }))
     }
 
@@ -164,6 +167,11 @@ impl Error {
     pub(crate) fn with_cause(mut self, cause: Option<Cause>, leader: Option<Address>) -> Self {
         self.0.cause = cause;
         self.0.leader = leader;
+        self
+    }
+
+    pub(crate) fn with_pin(mut self, is_pinned: bool) -> Self {
+        self.0.is_pinned = is_pinned;
         self
     }
 
@@ -269,6 +277,10 @@ impl fmt::Display for Error {
             }
             ErrorKind::RequestIdReused => {
                 return f.write_str("the request id was used before with different parameters");
+            }
+            ErrorKind::ClusterMismatch(mismatch) if inner.is_pinned => {
+                let steps = "\"Pinned applications\" in docs/repairing-a-cluster.md";
+                return write!(f, "{mismatch}; if the cluster was formed anew, see {steps}");
             }
             ErrorKind::ClusterMismatch(mismatch) => return mismatch.fmt(f),
             ErrorKind::NoSuchNode => f.write_str("the cluster has no such node")?,

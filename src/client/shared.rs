@@ -129,7 +129,8 @@ impl Shared {
 
     pub(crate) fn error(&self, attempts: &Attempts, kind: ErrorKind) -> Error {
         let leader = self.view().router.leader().cloned();
-        attempts.error(kind, leader, self.clock.now())
+        let error = attempts.error(kind, leader, self.clock.now());
+        error.with_pin(self.options.cluster.is_some())
     }
 
     /// The error of a call whose response is not valid beyond its header.

@@ -5,9 +5,11 @@ use std::{fs, path::Path};
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 use fencepost_testing::{binary::fencepost, nodes::Cluster, process::Process, scratch};
 
+use crate::secured_node::expect;
 use crate::{Run, binary, fake_cluster::assert_says, finish};
 
 const STATUS: &str = "cluster status --dir . --strict";
+const AS_APP: &str = ". ./app.env; fencepost hold report -- echo held";
 
 async fn run(directory: &Path, command: &str) -> Run {
     finish(binary().current_dir(directory).args(command.split(' '))).await
@@ -61,11 +63,39 @@ async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
     .unwrap();
     let status = run(path, STATUS).await;
     assert_eq!((status.code, status.stderr.as_str()), (Some(0), ""));
+    assert_says(&run(path, "cluster bundle").await, 0, id.trim());
+    expect(path, "", &[(AS_APP, 0, "held")]).await;
 
     drop(first);
     let (_second, status) = form(path, &ports, "second").await;
     assert_says(&run(path, STATUS).await, 3, id.trim());
     let (_, accept) = status.stderr.split_once("run: ").unwrap();
-    crate::secured_node::expect(path, "", &[(accept, 0, "")]).await;
+    let steps = [
+        (AS_APP, 125, "Pinned applications"),
+        (". ./app.env; . ./ops.env; fencepost whoami", 0, "ops"),
+        (accept, 0, ""),
+        ("fencepost cluster bundle", 0, "app.env pins"),
+        (AS_APP, 0, "held"),
+    ];
+    expect(path, "", &steps).await;
     assert_eq!(run(path, STATUS).await.code, Some(0));
+}
+
+#[tokio::test]
+async fn a_damaged_id_does_not_remove_the_pin() {
+    let directory = scratch::in_memory();
+    let id = "1".repeat(32);
+    let record = format!("echo {id} > cluster-id; fencepost cluster bundle; cp a.test.pem before");
+    let steps = [
+        ("fencepost cluster init --issuer prod --dir . a.test", 0, ""),
+        (&record, 0, ""),
+        (
+            "echo 1 > cluster-id; fencepost cluster bundle --renew",
+            2,
+            "32 hexadecimal digits",
+        ),
+        (". ./app.env; printenv FENCEPOST_CLUSTER_ID", 0, &id),
+        ("cmp a.test.pem before", 0, ""),
+    ];
+    expect(directory.path(), "", &steps).await;
 }

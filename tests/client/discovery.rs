@@ -11,6 +11,8 @@ use tokio::sync::Notify;
 
 use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant};
 
+const RUNBOOK: &str = "\"Pinned applications\" in docs/repairing-a-cluster.md";
+
 fn mismatch(error: &Error) -> &ClusterMismatch {
     match error.kind() {
         ErrorKind::ClusterMismatch(mismatch) => mismatch,
@@ -37,6 +39,7 @@ async fn endpoints_of_two_clusters_are_rejected_before_the_first_call() {
     ] {
         assert!(text.contains(part), "{text}");
     }
+    assert!(!text.contains(RUNBOOK), "{text}");
     assert_eq!(ours.count("acquire") + theirs.count("acquire"), 0);
 }
 
@@ -89,7 +92,20 @@ async fn a_client_with_a_cluster_option_rejects_every_other_cluster() {
     for part in [format!("{:032x}", 1), format!("{:032x}", 2)] {
         assert!(text.contains(&part), "{text}");
     }
+    assert!(text.contains(RUNBOOK), "{text}");
     assert_eq!(theirs.count("acquire"), 0);
+}
+
+#[tokio::test]
+async fn a_running_client_with_a_cluster_option_follows_no_new_cluster_and_names_the_runbook() {
+    let node = FakeNode::start(|_, _| Action::Answer).await;
+    let options = Options::default().cluster(ClusterId::new(1));
+    let client = Client::connect([&node.address], options).unwrap();
+    acquire_grant(&client).await;
+    node.configure(|node| (node.cluster, node.floor, node.applied) = (2, 1 << 40, 1 << 41));
+    let error = acquire(&client).await.unwrap_err();
+    assert_eq!(mismatch(&error).second.get(), 2);
+    assert!(error.to_string().contains(RUNBOOK), "{error}");
 }
 
 #[tokio::test]

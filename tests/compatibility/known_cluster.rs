@@ -71,3 +71,25 @@ fn a_directory_notices_another_cluster_and_its_bundles_stay_marked() {
         assert_eq!(status(0), "");
     }
 }
+
+#[test]
+fn a_directory_pins_its_applications_only_after_it_has_opted_in() {
+    for archive in recorded(ARCHIVE) {
+        let shell = unpack(&archive);
+        let id = read(&shell.path("prod/cluster-id"));
+        let pin = shell.path("prod/pin-cluster-id");
+        let check = || {
+            shell.text("cluster bundle --dir prod");
+            let [app, ops] = ["prod/app.env", "prod/ops.env"].map(|file| read(&shell.path(file)));
+            assert_eq!(app.contains(id.trim()), pin.exists());
+            for variables in [app, ops] {
+                assert_eq!(variables.contains("CLUSTER_ID"), pin.exists());
+            }
+        };
+        let was_pinned = pin.exists();
+        check();
+        assert_eq!(pin.exists(), was_pinned);
+        fs::write(&pin, "").unwrap();
+        check();
+    }
+}

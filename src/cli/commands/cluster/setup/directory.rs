@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use fencepost_core::input_file;
+use fencepost_core::{grant::ClusterId, input_file};
 use fencepost_server::access::AccessRules;
 use fencepost_server::config::settings::find_setting;
 
@@ -163,7 +163,7 @@ impl Directory {
     /// A shell needs `export`, and systemd skips lines that begin with it, so each value appears twice. systemd also logs
     /// an error for such a line, unless it has no `=`. But dotenv libraries misread lines without `=`, such as
     /// `export NAME` and `set -a`. For the same reason, the credentials of the other caller are emptied instead of unset.
-    pub(super) fn write_environments(&self) -> exit::CommandResult {
+    pub(super) fn write_environments(&self, pin: Option<ClusterId>) -> exit::CommandResult {
         let directory = std::path::absolute(&self.path)?;
         let set = |variable, value: &str| {
             // Only shells understand how `quote` escapes an apostrophe.
@@ -183,9 +183,14 @@ impl Directory {
             file("CA", "ca.pem")
         );
         let certificate = file("CERT", "ops.pem") + &file("KEY", "ops-key.pem");
-        let ops = cluster.clone() + &certificate + &clear("ACCESS_TOKEN_FILE");
-        let app =
+        let mut ops = cluster.clone() + &certificate + &clear("ACCESS_TOKEN_FILE");
+        let mut app =
             cluster + &file("ACCESS_TOKEN_FILE", "app.token") + &clear("CERT") + &clear("KEY");
+        if self.pins_cluster() {
+            // An operator must reach a new cluster, even in a shell that has read `app.env`.
+            ops += &clear("CLUSTER_ID");
+        }
+        app.extend(pin.map(|id| set("CLUSTER_ID", &id.to_string())));
         files::write(&self.path.join("ops.env"), ops, 0o600, true)?;
         files::write(&self.path.join("app.env"), app, 0o600, true)
     }

@@ -2,6 +2,11 @@
 //!
 //! Its later bundles form no other cluster without `--new-cluster`, and commands warn if the names lead to another one. Only
 //! `cluster bundle` rewrites the bundles, because a provisioning tool may replace machines whose bundles have changed.
+//!
+//! If the directory has the file [`PIN`], `app.env` also names this cluster. Directories before 0.1.8 lack it, because their
+//! applications may rely on following a cluster that is formed anew.
+
+use std::path::Path;
 
 use fencepost_core::grant::ClusterId;
 
@@ -9,13 +14,46 @@ use super::bundle::Bundle;
 use super::directory::{Directory, read_text};
 use super::machine::are_founders;
 use crate::certificates::files;
+use crate::output::exit::{self, Failure, USAGE};
 use crate::text::shell::quote;
 
 const CLUSTER_ID: &str = "cluster-id";
+const PIN: &str = "pin-cluster-id";
+
+/// Makes a new directory pin its applications to its cluster.
+pub(super) fn enable_pin(directory: &Path) -> exit::CommandResult {
+    let text = "While this file exists, `fencepost cluster bundle` writes the cluster's id into app.env.\n";
+    files::write(&directory.join(PIN), text, 0o600, false)
+}
 
 impl Directory {
     pub(super) fn has_seen_cluster(&self) -> bool {
         self.path.join(CLUSTER_ID).exists()
+    }
+
+    fn known_cluster(&self) -> Option<ClusterId> {
+        let text = read_text(&self.path.join(CLUSTER_ID)).ok()?;
+        text.trim().parse().ok()
+    }
+
+    pub(super) fn pins_cluster(&self) -> bool {
+        self.path.join(PIN).exists()
+    }
+
+    /// Returns the only cluster that applications may use. A damaged record fails, so that it cannot remove the pin.
+    pub(super) fn pinned_cluster(&self) -> Result<Option<ClusterId>, Failure> {
+        if !self.pins_cluster() || !self.has_seen_cluster() {
+            return Ok(None);
+        }
+        self.known_cluster().map(Some).ok_or_else(|| {
+            let path = self.path.join(CLUSTER_ID);
+            let message = format!(
+                "{} has no cluster id of 32 hexadecimal digits",
+                path.display()
+            );
+            Failure::new(USAGE, message)
+                .hint("`fencepost cluster status --dir` prints the command that corrects it.")
+        })
     }
 
     /// Records `cluster` if it is the first. Returns a warning if the directory belongs to another one.
@@ -26,11 +64,9 @@ impl Directory {
             drop(files::write(&path, format!("{cluster}\n"), 0o644, false));
             return None;
         }
-        let known = read_text(&path).ok();
-        let known = known.and_then(|text| text.trim().parse::<ClusterId>().ok());
         let file = quote(&path.display().to_string());
         let accept = format!("echo {cluster} > {file}");
-        match known {
+        match self.known_cluster() {
             Some(known) if known == cluster => None,
             Some(known) => Some(format!(
                 "the nodes belong to cluster {cluster}, but this directory to cluster {known}. If that one still runs, both \

@@ -10,7 +10,7 @@ use time::OffsetDateTime;
 
 use super::bundle::{self, Bundle, FOUNDER_COUNTS};
 use super::directory::{self, Directory, NODES, Nodes, SETTINGS, parse_host, read_text};
-use super::expiry;
+use super::{expiry, known_cluster};
 use crate::certificates::access_token::AccessToken;
 use crate::certificates::authority::{self, Signed, Target, default_ca_name};
 use crate::certificates::files::{self, Pair};
@@ -112,6 +112,7 @@ pub(super) fn init(args: &InitArgs, dir: Option<&Path>) -> exit::CommandResult {
     files::write(&path.join("access.toml"), access, 0o600, false)?;
     files::write(&path.join(SETTINGS), settings, 0o600, false)?;
     directory::write_nodes(&path, &(1..).zip(args.hosts.clone()).collect())?;
+    known_cluster::enable_pin(&path)?;
     update(&Directory::open(&path)?, false, args.days)?;
     if let [host] = &args.hosts[..] {
         writeln!(
@@ -123,7 +124,7 @@ pub(super) fn init(args: &InitArgs, dir: Option<&Path>) -> exit::CommandResult {
     Ok(writeln!(
         console::stdout(OutputFormat::Human),
         "\nWhen all nodes run, check them here: fencepost cluster status --dir {shown}\n\
-         Then keep the bundles from forming a second cluster: fencepost cluster bundle --dir {shown}\n\
+         Then protect the bundles and app.env against a second cluster: fencepost cluster bundle --dir {shown}\n\
          An application needs ca.pem and app.token. app.env has its variables, and ops.env yours.\n\n\
          Back up {shown} after these steps, and keep it off the nodes: ca-key.pem can create nodes and callers.\n\
          The nodes need no backup."
@@ -227,6 +228,7 @@ fn update(directory: &Directory, renew: bool, days: i64) -> exit::CommandResult 
         dir: path.clone(),
         force: true,
     };
+    let pin = directory.pinned_cluster()?;
     let is_kept = |pair: &Pair| pair.certificate.exists() && !renew;
     let (mut signed, mut bundles) = (Vec::<Signed>::new(), Vec::new());
     let mut warnings = BTreeSet::new();
@@ -274,11 +276,16 @@ fn update(directory: &Directory, renew: bool, days: i64) -> exit::CommandResult 
         target.save(new)?;
     }
     directory::write_nodes(path, &directory.nodes)?;
-    directory.write_environments()?;
+    directory.write_environments(pin)?;
     let mut report = String::new();
     for (file, bundle) in bundles {
         let state = write_if_changed(&file, bundle)?;
         report += &format!("{state:<9}  {}\n", file.display());
+    }
+    if let Some(id) = pin {
+        report += &format!(
+            "\napp.env pins cluster {id}. Set FENCEPOST_CLUSTER_ID to this id in each application.\n"
+        );
     }
     let (certificates, of_certificates) = expiry::report(path, now)?;
     writeln!(
