@@ -33,10 +33,10 @@ def fenced(cursor, issuer, resource, token):
     raise RefusedError(f"stale fencing token: presented {token}, required at least {mark}")
 
 
-def transfer(connection, issuer, token, debit, credit, amount):
-    """Changes two rows, or neither."""
+def transfer(connection, lease, debit, credit, amount):
+    """Changes two rows, or neither. `lease` is the response of /v1/acquire for the lock of the ledger."""
     with connection.transaction(), connection.cursor() as cursor:
-        fenced(cursor, issuer, "ledger", token)
+        fenced(cursor, lease["issuer"], lease["resource"], int(lease["token"]))
         change = "UPDATE accounts SET balance = balance + %s WHERE id = %s"
         cursor.execute(change, [-amount, debit])
         cursor.execute(change, [amount, credit])

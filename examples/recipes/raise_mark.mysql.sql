@@ -1,4 +1,5 @@
 -- Raises a mark in MySQL or MariaDB. Run these statements first in a transaction, and roll back after a refusal.
+-- Take the resource, the issuer and the token from the lease. A constant issuer would admit the tokens of other clusters.
 -- docs/reference/sql.md has the table. So that a frozen holder cannot keep the mark locked, set up each connection
 -- with `SET SESSION wait_timeout = 30` in MySQL, or `SET SESSION idle_transaction_timeout = 30` in MariaDB.
 

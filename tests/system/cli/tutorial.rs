@@ -13,6 +13,17 @@ const FILES: &str = include_str!("../../../docs/guards/files.md");
 const README: &str = include_str!("../../../README.md");
 const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 
+/// Continues the tutorial with a higher token of another cluster, which must not lock the real holders out.
+const OTHER_CLUSTER: &str = r#"
+```console
+$ FENCEPOST_RESOURCE=accounts/1 FENCEPOST_ISSUER="Bob's" FENCEPOST_TOKEN=9000000000000000 sh set-balance.sh 1 2>&1 | grep -o 'issuer change refused'
+issuer change refused
+$ fencepost hold accounts/1 -- sh set-balance.sh 300 >/dev/null
+$ psql -At "$DB" -c 'SELECT balance FROM accounts'
+300
+```
+"#;
+
 /// A token starts at the time in microseconds, so it has more digits than any other number on these pages.
 const TOKEN_DIGITS: usize = 16;
 
@@ -86,9 +97,9 @@ async fn the_guard_for_files_prints_what_its_page_shows() {
 }
 
 #[tokio::test]
-async fn the_tutorial_prints_what_the_page_shows() {
+async fn the_tutorial_prints_what_the_page_shows_and_refuses_another_cluster() {
     let url = databases::postgres().fresh("tutorial").await;
-    follow(TUTORIAL, &[("DB", &url)]).await;
+    follow(&format!("{TUTORIAL}{OTHER_CLUSTER}"), &[("DB", &url)]).await;
 }
 
 #[test]

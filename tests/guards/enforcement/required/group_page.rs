@@ -57,13 +57,14 @@ async fn the_statement_for_postgres_locks_in_the_order_of_the_bytes() {
 
 /// Follows the page in an open transaction, and ends it. Returns whether the group was admitted.
 async fn follow_in_mysql(session: &mut Session, issuer: &str, tokens: [u64; 2]) -> bool {
-    let mut statements = blocks_in(PAGE, "sql mysql")[0].replace(":issuer", &format!("'{issuer}'"));
+    let mut statements = blocks_in(PAGE, "sql mysql")[0].to_owned();
     for (number, token) in (1..).zip(tokens) {
         statements = statements
             .replace(
                 &format!(":resource{number}"),
                 &format!("'accounts/{number}'"),
             )
+            .replace(&format!(":issuer{number}"), &format!("'{issuer}'"))
             .replace(&format!(":token{number}"), &token.to_string());
     }
     let [lock, read, raise, _] = statements.split(";\n").collect::<Vec<_>>()[..] else {

@@ -125,3 +125,11 @@ impl Session {
         .await
     }
 }
+
+/// Puts the values of a lease in place of the parameters in a statement of the manual.
+fn with_lease(sql: &str) -> String {
+    sql.replace(
+        ":resource, :issuer, :token",
+        "'accounts/1', 'prod', 1798316402008557",
+    )
+}

@@ -184,7 +184,7 @@ async fn the_statements_of_the_page_do_what_it_says() {
                 session.lacks_fence(&[sql]).await,
                 error.replace("\n--", "").trim()
             ),
-            None => session.all(&[block]).await,
+            None => session.all(&[&super::with_lease(block)]).await,
         }
     }
     assert_eq!(session.balances().await, ["1000", "0"]);

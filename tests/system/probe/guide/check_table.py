@@ -35,7 +35,8 @@ def balances(connection):
 
 
 def transfer(connection, token, amount, issuer="prod"):
-    fenced_table.transfer(connection, issuer, token, "a", "b", amount)
+    lease = {"issuer": issuer, "resource": "ledger", "token": str(token)}
+    fenced_table.transfer(connection, lease, "a", "b", amount)
 
 
 def writes_commit_with_the_mark_or_not_at_all(one, two):

@@ -149,7 +149,7 @@ async fn the_statements_of_the_page_run() {
     let (_database, mut session) = database(&accounts().apply()).await;
     let page = include_str!("../../../../../docs/guards/required-fence-mysql.md");
     for block in fencepost_testing::markdown::blocks_in(page, "sql") {
-        session.all(&[block]).await;
+        session.all(&[&super::super::with_lease(block)]).await;
     }
     assert_eq!(session.balances().await, ["1000", "0"]);
 }
