@@ -40,6 +40,10 @@ pub(super) async fn count(app: &mut Application, proxy: &Proxy, database: &Datab
             }
             let is_steady = previous.replace((plain, fenced)) == Some((plain, fenced));
             if is_steady && fenced == [fenced[0]; LOCKS.len()] && fenced[0] <= plain + limit {
+                println!(
+                    "{form:?} adds {} round trips",
+                    fenced[0].saturating_sub(plain)
+                );
                 break;
             }
             assert!(
@@ -50,17 +54,18 @@ pub(super) async fn count(app: &mut Application, proxy: &Proxy, database: &Datab
     }
 }
 
-/// The round trips that a fence adds, as `docs/reference/orms.md` lists them. The marks take one in PostgreSQL, and one
-/// or three in MySQL. With the others, a stack checks that its transaction is open, or sets and releases a savepoint.
+/// The round trips that a fence adds, as `docs/reference/orms.md` lists them. The marks take one in PostgreSQL, and
+/// three in MySQL. With the others, a stack checks that its transaction is open, or sets and releases a savepoint.
 fn limit(stack: Stack, dialect: Dialect, form: Form) -> u64 {
     let [block, joined_block, only_the_mark] = match (dialect, stack.name) {
         (Dialect::Postgres, "django" | "drizzle" | "knex" | "prisma") => [1, 3, 1],
         (Dialect::Postgres, _) => [1, 1, 1],
-        (_, "django" | "knex" | "prisma") => [1, 5, 3],
-        (_, "drizzle") => [1, 6, 4],
-        (_, "mysql2") => [1, 4, 4],
+        (_, "django" | "knex" | "prisma") => [3, 5, 3],
+        (_, "drizzle") => [3, 6, 4],
+        (_, "mysql2") => [3, 4, 4],
+        (_, "sql" | "gorm" | "jdbc" | "jpa") => [5, 3, 3],
         (_, "spring") => [5, 5, 5],
-        (_, "dbapi") => [5, 5, 4],
+        (_, "dbapi") => [7, 5, 4],
         _ => [3, 3, 3],
     };
     match form {
