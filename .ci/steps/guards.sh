@@ -69,7 +69,16 @@ step_hosts() {
 # Fenced transactions in all ORMs and drivers: the tests of each language, then the scenario that they share.
 step_stacks() {
     each_client_with_databases stacks
-    suite_tests system-cluster "$stack_tests" --include-ignored
+    suite_tests system-cluster "$stack_tests" --include-ignored --skip "$topology_tests"
+}
+
+# Fenced transactions of all languages on replicated databases. Debian's MariaDB includes Galera.
+step_topologies() {
+    local group="${topology_tests}clusters::group_replication" options=(--test-threads 1 --show-output)
+    step_tools
+    each_client build
+    suite_tests system-cluster "$topology_tests" --include-ignored --skip "$group" "${options[@]}"
+    with_mysql 8.4.2 system-cluster "$group" "${options[@]}"
 }
 
 # The adapters use private members of their libraries, so a new release can break them.

@@ -119,8 +119,14 @@ pub struct Application {
 
 impl Application {
     pub async fn start(stack: Stack, url: &str) -> Self {
+        Self::start_with_replica(stack, url, None).await
+    }
+
+    /// Also sets `REPLICA_URL`. Django then routes its reads there, and the other stacks ignore it.
+    pub async fn start_with_replica(stack: Stack, url: &str, replica_url: Option<&str>) -> Self {
         let mut command = client_program(stack.language, &format!("stack-{}", stack.name));
         command.env("DATABASE_URL", url);
+        command.env("REPLICA_URL", replica_url.unwrap_or_default());
         let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
         let output = BufReader::new(process.child.stdout.take().unwrap());
         let (sender, lines) = mpsc::unbounded_channel();

@@ -29,10 +29,15 @@ pub async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Like [`wait_until`], but blocks the thread.
-pub fn block_until(what: &str, mut holds: impl FnMut() -> bool) {
+pub fn block_until(what: &str, holds: impl FnMut() -> bool) {
+    block_within(what, TIMEOUT, holds);
+}
+
+/// Like [`block_until`], with another timeout.
+pub fn block_within(what: &str, within: Duration, mut holds: impl FnMut() -> bool) {
     let started = Instant::now();
     while !holds() {
-        std::thread::sleep(next_pause(what, started, TIMEOUT));
+        std::thread::sleep(next_pause(what, started, within));
     }
 }
 

@@ -53,12 +53,17 @@ impl Mariadb {
 
     /// Starts one whose URLs name a TCP port of this machine.
     pub fn start_on_tcp(durability: Durability) -> Self {
+        Self::start_on_tcp_with(durability, &[])
+    }
+
+    /// Starts one on a TCP port, with further options.
+    pub fn start_on_tcp_with(durability: Durability, more: &[&str]) -> Self {
         let port = crate::ports::free();
         let option = format!("--port={port}");
         let options = ["--skip-networking=0", "--bind-address=127.0.0.1", &option];
         Self {
             port: Some(port),
-            ..Self::start_with(durability, &options)
+            ..Self::start_with(durability, &[&options[..], more].concat())
         }
     }
 
@@ -171,7 +176,8 @@ impl Mariadb {
         &self.server
     }
 
-    fn url(&self, database: &str) -> String {
+    /// The URL of an existing database.
+    pub fn url(&self, database: &str) -> String {
         if let Some(port) = self.port {
             return format!("mysql://root@127.0.0.1:{port}/{database}");
         }

@@ -27,15 +27,20 @@ impl Postgres {
     /// Starts a separate server. PostgreSQL refuses to run as root, and then
     /// runs under the account `postgres`.
     pub fn start(durability: Durability) -> Self {
-        Self::start_with(durability, None)
+        Self::start_with(durability, None, None)
     }
 
     /// Starts one whose URLs name a TCP port of this machine.
     pub fn start_on_tcp(durability: Durability) -> Self {
-        Self::start_with(durability, Some(crate::ports::free()))
+        Self::start_with(durability, Some(crate::ports::free()), None)
     }
 
-    fn start_with(durability: Durability, port: Option<u16>) -> Self {
+    /// Starts a hot standby on a TCP port. It copies the server at `primary_port` of this machine, and then streams its log.
+    pub fn start_standby(durability: Durability, primary_port: u16) -> Self {
+        Self::start_with(durability, Some(crate::ports::free()), Some(primary_port))
+    }
+
+    fn start_with(durability: Durability, port: Option<u16>, primary_port: Option<u16>) -> Self {
         // The directory with the programs of another version.
         let chosen = std::env::var("FENCEPOST_POSTGRES_PROGRAMS");
         let directories = match &chosen {
@@ -46,19 +51,24 @@ impl Postgres {
         let postgres = program("postgres", "postgresql", &directories);
         let directory = ServerDirectory::new("postgres", durability);
         let data = directory.path().join("data").display().to_string();
-        let initdb = with_arguments(
-            directory.command(&initdb),
-            &[
-                "--no-sync",
-                "--auth=trust",
-                "--username=postgres",
-                "--encoding=UTF8",
-                "--locale=C",
-                "-D",
-                &data,
-            ],
-        );
-        directory.prepare(&initdb);
+        let basebackup = postgres.with_file_name("pg_basebackup");
+        let create = match primary_port {
+            None => with_arguments(
+                directory.command(&initdb),
+                &["--auth=trust", "--encoding=UTF8", "--locale=C"],
+            ),
+            Some(port) => with_arguments(
+                directory.command(&basebackup),
+                &[
+                    "--host=127.0.0.1",
+                    &format!("--port={port}"),
+                    "--checkpoint=fast",
+                    "--write-recovery-conf",
+                ],
+            ),
+        };
+        let common = ["--no-sync", "--username=postgres", "-D", &data];
+        directory.prepare(&with_arguments(create, &common));
         let sockets = format!("unix_socket_directories={}", directory.path().display());
         let connections = format!("max_connections={CONNECTIONS_MAX}");
         let mut settings = vec![
@@ -87,7 +97,6 @@ impl Postgres {
         // SIGQUIT is PostgreSQL's immediate shutdown: the postmaster ends its children before it exits.
         // SIGKILL would leave them running for a moment.
         let server = directory.serve(&command, "QUIT", ready);
-        let basebackup = postgres.with_file_name("pg_basebackup");
         Self {
             server,
             basebackup,
@@ -148,7 +157,8 @@ impl Postgres {
         &self.server
     }
 
-    fn url(&self, database: &str) -> String {
+    /// The URL of an existing database.
+    pub fn url(&self, database: &str) -> String {
         if let Some(port) = self.port {
             return format!("postgres://postgres@127.0.0.1:{port}/{database}");
         }

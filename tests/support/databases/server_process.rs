@@ -20,10 +20,14 @@ use std::{
     path::{Path, PathBuf},
     process::{Child, ChildStdout, Command, Stdio},
     sync::Mutex,
+    time::Duration,
 };
 
 use super::Durability;
-use crate::{scratch, waiting::block_until};
+use crate::{scratch, waiting::block_within};
+
+/// A Galera node copies the data of another node before it accepts connections.
+const START_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// `$1` is the directory, `$2` the signal that ends the server immediately, and the rest is the server's command
 /// line. The script reads the commands `end` and `begin`, one per line, and confirms each when it is done.
@@ -226,7 +230,9 @@ impl ServerProcess {
     }
 
     fn wait_until_ready(&self) {
-        block_until("the server is ready", || (self.ready)(&self.directory));
+        block_within("the server is ready", START_TIME_MAX, || {
+            (self.ready)(&self.directory)
+        });
     }
 }
 

@@ -1,6 +1,9 @@
 //! The database of one test, as the test observes it and writes to it.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use fencepost::{
     guard::{Rules, Verdict},
@@ -28,7 +31,7 @@ use tokio::{sync::Mutex, time::sleep};
 
 const TABLE: &str = "fencing_marks";
 
-enum Pool {
+pub(super) enum Pool {
     Postgres(PgPool),
     Mariadb(MySqlPool),
     Sqlite(SqlitePool),
@@ -44,29 +47,47 @@ macro_rules! with_pool {
         }
     };
 }
+pub(super) use with_pool;
 
 pub(super) struct Database {
     pub(super) dialect: Dialect,
     pub(super) url: String,
-    pool: Pool,
+    pub(super) pool: Pool,
     _directory: Option<TempDir>,
 }
 
 impl Database {
     pub(super) async fn postgres() -> Self {
-        let url = databases::postgres_on_tcp().fresh("stack").await;
-        let pool = Pool::Postgres(PgPool::connect(&url).await.unwrap());
-        Self::new(Dialect::Postgres, url, pool, None).await
+        Self::with_schema(databases::postgres_on_tcp().fresh("stack").await).await
     }
 
     pub(super) async fn mariadb() -> Self {
-        let url = databases::mariadb_on_tcp().fresh("stack").await;
-        let pool = Pool::Mariadb(MySqlPool::connect(&url).await.unwrap());
-        let dialect = match Mariadb::is_mysql() {
-            true => Dialect::MySql,
+        Self::with_schema(databases::mariadb_on_tcp().fresh("stack").await).await
+    }
+
+    /// Creates the application's tables in an empty database of a server.
+    pub(super) async fn with_schema(url: String) -> Self {
+        let database = Self::connect(url).await;
+        database.execute(SCHEMA).await;
+        database
+    }
+
+    pub(super) async fn connect(url: String) -> Self {
+        let dialect = match url.starts_with("postgres:") {
+            true => Dialect::Postgres,
+            false if Mariadb::is_mysql() => Dialect::MySql,
             false => Dialect::MariaDb,
         };
-        Self::new(dialect, url, pool, None).await
+        let pool = match dialect {
+            Dialect::Postgres => Pool::Postgres(PgPool::connect(&url).await.unwrap()),
+            _ => Pool::Mariadb(MySqlPool::connect(&url).await.unwrap()),
+        };
+        Self {
+            dialect,
+            url,
+            pool,
+            _directory: None,
+        }
     }
 
     pub(super) async fn sqlite() -> Self {
@@ -79,15 +100,11 @@ impl Database {
             .busy_timeout(PATIENCE);
         let pool = Pool::Sqlite(SqlitePool::connect_with(options).await.unwrap());
         let url = format!("sqlite://{}", path.display());
-        Self::new(Dialect::Sqlite, url, pool, Some(directory)).await
-    }
-
-    async fn new(dialect: Dialect, url: String, pool: Pool, directory: Option<TempDir>) -> Self {
         let database = Self {
-            dialect,
+            dialect: Dialect::Sqlite,
             url,
             pool,
-            _directory: directory,
+            _directory: Some(directory),
         };
         database.execute(SCHEMA).await;
         database
@@ -154,11 +171,11 @@ impl Database {
         });
     }
 
-    async fn execute(&self, sql: &str) {
+    pub(super) async fn execute(&self, sql: &str) {
         with_pool!(self, pool => drop(pool.execute(AssertSqlSafe(sql)).await.expect(sql)));
     }
 
-    async fn number(&self, sql: &str) -> Option<i64> {
+    pub(super) async fn number(&self, sql: &str) -> Option<i64> {
         with_pool!(self, pool => {
             sqlx::query_scalar(AssertSqlSafe(sql)).fetch_optional(pool).await.expect(sql)
         })
@@ -171,6 +188,19 @@ impl Database {
     pub(super) async fn has_entry(&self, id: i64) -> bool {
         let sql = format!("SELECT id FROM entries WHERE id = {id}");
         self.number(&sql).await.is_some()
+    }
+
+    pub(super) async fn entries(&self) -> BTreeSet<i64> {
+        let ids: Vec<i64> = with_pool!(self, pool => {
+            sqlx::query_scalar("SELECT id FROM entries").fetch_all(pool).await.unwrap()
+        });
+        ids.into_iter().collect()
+    }
+
+    /// Waits until a query returns this number.
+    pub(super) async fn wait_for(&self, sql: &str, expected: i64) {
+        let returns = async || self.number(sql).await.filter(|number| *number == expected);
+        eventually(&format!("{sql} returns {expected}"), PATIENCE, returns).await;
     }
 
     /// The committed mark of the fence's resource.
@@ -329,7 +359,7 @@ impl Database {
 }
 
 /// The pool only determines the type.
-async fn open<DB: fencepost_guards::sql::SqlDatabase>(
+pub(super) async fn open<DB: fencepost_guards::sql::SqlDatabase>(
     _: &sqlx::Pool<DB>,
     connection: &mut sqlx::pool::PoolConnection<DB>,
     rules: Rules,

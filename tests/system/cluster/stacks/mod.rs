@@ -13,6 +13,7 @@ mod pauses;
 mod refusals;
 mod round_trips;
 mod scenario;
+mod topologies;
 
 use fencepost_testing::stacks::Stack;
 

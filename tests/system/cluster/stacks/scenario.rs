@@ -80,8 +80,8 @@ pub(super) fn raise(fence: &Sequencer) -> String {
 /// A command that sets the balance and inserts a new entry.
 pub(super) struct Write {
     pub(super) command: String,
-    balance: i64,
-    entry: i64,
+    pub(super) balance: i64,
+    pub(super) entry: i64,
 }
 
 impl Write {
