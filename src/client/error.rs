@@ -279,6 +279,9 @@ impl fmt::Display for Error {
                 return f.write_str("the request id was used before with different parameters");
             }
             ErrorKind::ClusterMismatch(mismatch) if inner.is_pinned => {
+                // The first endpoint may be part of the new cluster by now, so naming it would suggest a split brain.
+                let mut mismatch = mismatch.clone();
+                mismatch.first_endpoint = None;
                 let steps = "\"Pinned applications\" in docs/repairing-a-cluster.md";
                 return write!(f, "{mismatch}; if the cluster was formed anew, see {steps}");
             }

@@ -105,7 +105,9 @@ async fn a_running_client_with_a_cluster_option_follows_no_new_cluster_and_names
     node.configure(|node| (node.cluster, node.floor, node.applied) = (2, 1 << 40, 1 << 41));
     let error = acquire(&client).await.unwrap_err();
     assert_eq!(mismatch(&error).second.get(), 2);
-    assert!(error.to_string().contains(RUNBOOK), "{error}");
+    let text = error.to_string();
+    assert!(text.contains(RUNBOOK), "{text}");
+    assert!(!text.contains("different clusters"), "{text}");
 }
 
 #[tokio::test]

@@ -79,7 +79,8 @@ fn a_directory_pins_its_applications_only_after_it_has_opted_in() {
         let id = read(&shell.path("prod/cluster-id"));
         let pin = shell.path("prod/pin-cluster-id");
         let check = || {
-            shell.text("cluster bundle --dir prod");
+            let report = shell.text("cluster bundle --dir prod");
+            assert_eq!(report.contains("accepts any cluster"), !pin.exists());
             let [app, ops] = ["prod/app.env", "prod/ops.env"].map(|file| read(&shell.path(file)));
             assert_eq!(app.contains(id.trim()), pin.exists());
             for variables in [app, ops] {

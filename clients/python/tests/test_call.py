@@ -2,6 +2,7 @@ import os
 import subprocess
 import sys
 import threading
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -174,6 +175,18 @@ def test_only_a_pinned_client_points_to_the_runbook(
             with pytest.raises(CallFailedError, match=f"{start}: .* is in {'a' * 32}") as caught:
                 client.inspect("r")
             assert (advice in str(caught.value)) == bool(pinned)
+
+
+def test_a_pinned_holder_points_to_the_runbook(
+    cluster: FakeCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    pinned = Client(cluster.endpoints, cluster_id="a" * 32)
+    with pinned, suppress(LeaseLostError), pinned.hold("r", ttl=9):
+        for node in cluster.nodes:
+            node.cluster_id = "b" * 32
+        eventually(lambda: "another cluster; if the cluster was formed anew" in caplog.text)
+        for node in cluster.nodes:
+            node.cluster_id = "a" * 32
 
 
 def delay_status(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> threading.Event:

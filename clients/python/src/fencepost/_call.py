@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 from . import _clock
 from ._backoff import Backoff
 from ._call_limit import Budget, CallLimit, Permit
-from ._discovery import KnownCluster
+from ._discovery import KnownCluster, other_cluster
 from ._errors import CallFailedError
 from ._events import EventQueue
 from ._members import Members
@@ -156,7 +156,7 @@ class Calls:
                     budget.can_have_had_effect = had_effect
                 # A refusal has no header, and says nothing about the required cluster.
                 if node.is_foreign and not error.retryable:
-                    raise AttemptError(f"{node} belongs to another cluster") from None
+                    raise other_cluster(node) from None
                 if not error.retryable and node not in self._router.current():
                     raise AttemptError(f"{node} is no longer a member") from None
                 raise
@@ -319,7 +319,7 @@ class Calls:
         is_other = response.header.cluster_id != self.cluster.cluster_id
         is_reused = is_other and self._router.is_outdated(node)
         if is_reused or not self.cluster.accepts(node, response.header):
-            raise AttemptError(f"{node} belongs to another cluster")
+            raise other_cluster(node)
         self._router.record_response(node, attempt, response.header)
         self._members.on_response(response.header)
 

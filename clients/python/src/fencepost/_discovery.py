@@ -21,6 +21,11 @@ _PINNED_ADVICE = (
 )
 
 
+def other_cluster(node: Node) -> AttemptError:
+    advice = _PINNED_ADVICE if node.is_foreign else ""
+    return AttemptError(f"{node} belongs to another cluster{advice}")
+
+
 class KnownCluster:
     def __init__(
         self,

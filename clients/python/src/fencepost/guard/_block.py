@@ -71,7 +71,8 @@ def log_read(statement: object, database: object, name: str) -> None:
         logger.warning(
             'a fenced transaction reads from the database "%s", which it does not fence; if that'
             " is a replica, it may be behind and updates can be lost, so read from the fenced"
-            " database; otherwise list it in the argument `unfenced` of `fenced`",
+            ' database (see "Where reads go" in docs/reference/topologies.md);'
+            " otherwise list it in the argument `unfenced` of `fenced`",
             name,
         )
 

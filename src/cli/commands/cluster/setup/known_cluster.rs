@@ -52,7 +52,7 @@ impl Directory {
                 path.display()
             );
             Failure::new(USAGE, message)
-                .hint("`fencepost cluster status --dir` prints the command that corrects it.")
+                .hint("`fencepost cluster status --dir DIR` prints the command that corrects it.")
         })
     }
 

@@ -165,6 +165,14 @@ pub(super) fn bundle(args: &BundleArgs, path: &Path) -> exit::CommandResult {
         }
     };
     writeln!(console::stdout(OutputFormat::Human), "{protection}")?;
+    let pin = match directory.pinned_cluster()? {
+        Some(id) => {
+            format!("pins cluster {id}. Set FENCEPOST_CLUSTER_ID to it in each application")
+        }
+        None => "accepts any cluster: see \"Pinning the cluster id\" in docs/reference/cluster.md"
+            .to_owned(),
+    };
+    writeln!(console::stdout(OutputFormat::Human), "app.env {pin}.")?;
     if !args.add.is_empty() || !args.remove.is_empty() {
         let advice = "The members of the cluster have not changed: see \"At another address\" in docs/repairing-a-cluster.md.";
         writeln!(console::stdout(OutputFormat::Human), "{advice}")?;
@@ -281,11 +289,6 @@ fn update(directory: &Directory, renew: bool, days: i64) -> exit::CommandResult 
     for (file, bundle) in bundles {
         let state = write_if_changed(&file, bundle)?;
         report += &format!("{state:<9}  {}\n", file.display());
-    }
-    if let Some(id) = pin {
-        report += &format!(
-            "\napp.env pins cluster {id}. Set FENCEPOST_CLUSTER_ID to this id in each application.\n"
-        );
     }
     let (certificates, of_certificates) = expiry::report(path, now)?;
     writeln!(

@@ -277,8 +277,8 @@ final class Calls {
   }
 
   private CallFailedException notAMember(Node node) {
-    return new CallFailedException(
-        Status.UNAVAILABLE, node + " is not part of cluster " + cluster.id());
+    String why = " is not part of cluster " + cluster.id() + KnownCluster.adviceFor(node);
+    return new CallFailedException(Status.UNAVAILABLE, node + why);
   }
 
   private static <Q, R> Attempt<Q, R> prepare(Context context, Node node, Call<Q, R> call) {

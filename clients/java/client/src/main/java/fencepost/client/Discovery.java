@@ -187,6 +187,7 @@ final class Discovery {
         return Map.of(reply.node, reply.status);
       } else if (!cluster.isConfirmed(reply.node)) {
         String why = " belongs to another cluster, and DNS has not confirmed the address";
+        why += KnownCluster.adviceFor(reply.node);
         failures.add(new CallFailedException(Status.UNAVAILABLE, reply.node + why));
       } else {
         // Before a known cluster counts as gone, its nodes get the whole timeout.

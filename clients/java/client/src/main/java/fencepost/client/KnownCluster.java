@@ -56,6 +56,11 @@ final class KnownCluster {
     }
   }
 
+  /** Returns the end of an error about a node outside the required cluster, and otherwise "". */
+  static String adviceFor(Node node) {
+    return node.isForeign ? PINNED_ADVICE : "";
+  }
+
   /** With a required cluster, renewals and cleanup continue despite a conflict. */
   boolean needsVerification(Rpc<?, ?> rpc) {
     return !verified && (requiredId == null || !rpc.followsAcquire());

@@ -175,6 +175,20 @@ class CallTest {
   }
 
   @Test
+  void renewalOfAPinnedClientPointsToTheRunbook() throws Exception {
+    String old = cluster.ids.get(0);
+    var pinned = cluster.client(options -> options.clusterId(old).timeout(Duration.ofSeconds(5)));
+    try (Lease lease = pinned.hold("r", HoldOptions.defaults().withTtl(Duration.ofHours(1)))) {
+      cluster.ids.replaceAll(id -> OTHER);
+      Executable renew = () -> lease.extend(Duration.ofDays(1));
+      // A call reports its last attempt, which the deadline may have cut short.
+      FakeCluster.eventually(
+          () -> assertThrows(CallFailedException.class, renew).getMessage().contains("Pinned app"));
+      cluster.ids.replaceAll(id -> old);
+    }
+  }
+
+  @Test
   void requiredClusterWaitsForNoOtherEndpoint() throws Exception {
     cluster.script = call -> call.node() == 1 ? FakeCluster.SILENCE : null;
     // Otherwise, no trial could take less than 200 ms.
