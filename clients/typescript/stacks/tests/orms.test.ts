@@ -131,7 +131,7 @@ for (const dialect of DIALECTS) {
     // With a trigger, the refusal is an error, in which Knex quotes the statement's parameters.
     if (dialect === "sqlite") {
       await knex.raw(`CREATE TRIGGER refusing BEFORE INSERT ON fencing_marks WHEN NEW.token < 40001
-        BEGIN SELECT RAISE(ABORT, 'fencepost: stale fencing token'); END`);
+        BEGIN SELECT json_extract('{}', 'fencepost: stale fencing token: presented ' || NEW.token); END`);
     }
     for (const resource of ["1213", "42P01", "no such table: fencing_marks"]) {
       await admit(40001n, resource);

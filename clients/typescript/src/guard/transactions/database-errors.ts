@@ -27,7 +27,8 @@ function original(error: unknown): { code: string; message: string } {
 /** Knex puts the statement before SQLite's message, with each name in quotes. So no quote may follow these words. */
 const SQLITE_NO_TABLE = /no such table: [^']*$/;
 const SQLITE_NO_SAVEPOINT = /no such savepoint: [^']*$/;
-const SQLITE_REFUSAL = /fencepost: (stale fencing token|issuer change refused)[^']*$/;
+/** The triggers report a stale token as an invalid JSON path, which SQLite quotes at the end of its message. */
+const SQLITE_REFUSAL = /fencepost: (stale fencing token|issuer change refused)[^']*'?$/;
 
 export function isMissingTable(dialect: Dialect, error: unknown): boolean {
   const { code, message } = original(error);
