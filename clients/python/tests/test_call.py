@@ -2,7 +2,6 @@ import os
 import subprocess
 import sys
 import threading
-from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -177,14 +176,14 @@ def test_only_a_pinned_client_points_to_the_runbook(
             assert (advice in str(caught.value)) == bool(pinned)
 
 
-def test_a_pinned_holder_points_to_the_runbook(
-    cluster: FakeCluster, caplog: pytest.LogCaptureFixture
-) -> None:
-    pinned = Client(cluster.endpoints, cluster_id="a" * 32)
-    with pinned, suppress(LeaseLostError), pinned.hold("r", ttl=9):
+def test_a_pinned_holder_points_to_the_runbook(cluster: FakeCluster, clock: Clock) -> None:
+    events: list[Any] = []
+    pinned = Client(cluster.endpoints, cluster_id="a" * 32, listener=events.append)
+    with pinned, pinned.hold("r"):
         for node in cluster.nodes:
             node.cluster_id = "b" * 32
-        eventually(lambda: "another cluster; if the cluster was formed anew" in caplog.text)
+        clock.advance(10)
+        eventually(lambda: any("Pinned applications" in str(event.error) for event in events))
         for node in cluster.nodes:
             node.cluster_id = "a" * 32
 
