@@ -27,20 +27,39 @@ pub enum ReplaceOutcome {
     WaitingFor(String),
 }
 
-/// The status of a node and its lasting conditions, as texts with their remedies. Nodes before 0.1.7 report none.
+/// All that a node says in its status. Its lasting conditions are texts with their remedies; nodes before 0.1.7 report
+/// no conditions.
 #[doc(hidden)]
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct NodeReport {
     pub status: NodeStatus,
+    pub settings: NodeSettings,
+    pub security: NodeSecurity,
     /// Why it refuses all new grants while it leads.
     pub why_no_grants: Option<String>,
     pub faults: Vec<String>,
     pub warnings: Vec<String>,
 }
 
+fn node_settings(response: &v1::StatusResponse) -> NodeSettings {
+    NodeSettings {
+        avoids_leading: response.avoids_leading,
+        is_promoted_automatically: response.is_promoted_automatically,
+    }
+}
+
+fn node_security(response: &v1::StatusResponse) -> NodeSecurity {
+    NodeSecurity {
+        tls_expires_at: response.tls_expires_at,
+        access_file_hash: response.access_file_hash,
+    }
+}
+
 fn node_report(mut response: v1::StatusResponse) -> Result<NodeReport, DecodeError> {
     Ok(NodeReport {
+        settings: node_settings(&response),
+        security: node_security(&response),
         why_no_grants: Some(take(&mut response.why_no_grants)).filter(|why| !why.is_empty()),
         faults: take(&mut response.faults),
         warnings: take(&mut response.warnings),
@@ -76,12 +95,7 @@ impl Client {
     ///
     /// A failed call had no effect.
     pub async fn security_of(&self, address: &Address) -> Result<NodeSecurity, Error> {
-        let decode = |status: v1::StatusResponse| {
-            Ok(NodeSecurity {
-                tls_expires_at: status.tls_expires_at,
-                access_file_hash: status.access_file_hash,
-            })
-        };
+        let decode = |status: v1::StatusResponse| Ok(node_security(&status));
         self.call_node::<ShowStatus, _>(address, v1::StatusRequest {}, decode)
             .await
     }
@@ -92,12 +106,7 @@ impl Client {
     ///
     /// A failed call had no effect.
     pub async fn settings_of(&self, address: &Address) -> Result<NodeSettings, Error> {
-        let decode = |status: v1::StatusResponse| {
-            Ok(NodeSettings {
-                avoids_leading: status.avoids_leading,
-                is_promoted_automatically: status.is_promoted_automatically,
-            })
-        };
+        let decode = |status: v1::StatusResponse| Ok(node_settings(&status));
         self.call_node::<ShowStatus, _>(address, v1::StatusRequest {}, decode)
             .await
     }

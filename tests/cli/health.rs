@@ -209,6 +209,16 @@ async fn the_short_status_of_a_healthy_cluster_asks_only_the_leader() {
 }
 
 #[tokio::test]
+async fn the_cluster_status_asks_a_follower_only_for_the_health_check() {
+    let cluster = FakeCluster::start(3).await;
+    let run = cluster.run("cluster status --strict").await;
+    assert_says(&run, 0, "can lose 1 more");
+    // The check needs a second round if the clock has not advanced before the first.
+    let calls = cluster.node(2).count("status");
+    assert!((1..=2).contains(&calls), "{calls}");
+}
+
+#[tokio::test]
 async fn the_check_waits_for_a_slow_heartbeat() {
     let cluster = FakeCluster::start(3).await;
     cluster.report(3, |member| member.last_contact_ms = Some(11_000));

@@ -117,6 +117,12 @@ impl Answers {
             .collect()
     }
 
+    /// The report of each node that has answered, by node id.
+    pub(crate) fn into_reports(self) -> BTreeMap<u64, NodeReport> {
+        let reports = self.by_address.into_values().flatten();
+        reports.map(|own| (own.status.node_id, own)).collect()
+    }
+
     fn statuses(&self) -> impl Iterator<Item = &NodeStatus> {
         self.by_address.values().flatten().map(|own| &own.status)
     }

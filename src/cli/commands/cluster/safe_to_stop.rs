@@ -133,7 +133,7 @@ fn judge(args: &Args, target_ids: &[u64], health: &Health) -> Verdict {
         });
     let quorum = health.quorum();
     if ready.len() >= quorum {
-        let others_refuse = ready.iter().all(|node| node.why_no_grants.is_some());
+        let others_refuse = ready.iter().all(|node| node.why_no_grants().is_some());
         return match others_refuse && health.granting().any(is_target) {
             true => Verdict::NotNow("no other ready voter can grant locks".to_owned()),
             false => Verdict::Safe(health.spare_among(&ready)),
@@ -152,7 +152,7 @@ fn judge(args: &Args, target_ids: &[u64], health: &Health) -> Verdict {
 }
 
 fn answers_only_leader(node: &MemberHealth) -> bool {
-    node.condition == Condition::Unconfirmed && node.own.is_err()
+    node.condition == Condition::Unconfirmed && node.report.is_err()
 }
 
 fn approve(id: u64, caller: &Caller, health: &Health, spare: usize) -> exit::CommandResult {

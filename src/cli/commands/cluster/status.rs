@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use fencepost::{Address, Member, NodeStatus};
-use futures_util::future::join_all;
+use fencepost::{Member, NodeStatus};
 use serde::Serialize;
 
 use super::{quotas, security};
@@ -43,29 +42,18 @@ pub(super) async fn run(
     let health = health::check(&caller.client).await;
     let health = health.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
     let disagreement_index = find_disagreement(&health.members);
-    let (client, addresses) = (&caller.client, &health.addresses);
-    let (settings, files, of_quotas) = tokio::join!(
-        ask_each(addresses, |address| client.settings_of(address)),
-        ask_each(addresses, |address| client.security_of(address)),
-        quotas::warnings(client, &health)
-    );
-    let mut warnings = security::warnings(&files, access_file_hash);
+    let mut warnings = security::warnings(&health.reports, access_file_hash);
     warnings.extend(health.members.iter().flat_map(MemberHealth::warnings));
-    warnings.extend(of_quotas);
-    let avoids_leading: BTreeMap<u64, bool> = settings
-        .into_iter()
-        .filter_map(|(id, node)| Some((id, node.avoids_leading?)))
-        .collect();
-    let node_json = |node| NodeJson::new(node, &avoids_leading);
+    warnings.extend(quotas::warnings(&caller.client, &health).await);
     let json = ClusterJson {
         seen_by: &health.view,
-        nodes: health.members.iter().map(node_json).collect(),
+        nodes: health.members.iter().map(NodeJson::new).collect(),
         disagree_at_index: disagreement_index,
         failures_survived: health.failures_survived(),
         problems: health.problems().collect(),
         warnings: &warnings,
     };
-    caller.print(&table(&health, &avoids_leading, disagreement_index), &json)?;
+    caller.print(&table(&health, disagreement_index), &json)?;
     console::warn(warnings)?;
     require_quorum(&health.view)?;
     let is_faulty = |node: &MemberHealth| node.problems().next().is_some();
@@ -76,26 +64,11 @@ pub(super) async fn run(
     }
 }
 
-/// Asks all nodes at once, and returns the answers by node id. A node whose call fails is left out.
-async fn ask_each<'a, T, E, F>(
-    addresses: &'a BTreeMap<u64, Address>,
-    ask: impl Fn(&'a Address) -> F,
-) -> BTreeMap<u64, T>
-where
-    F: Future<Output = Result<T, E>>,
-{
-    let answers = join_all(addresses.values().map(ask)).await;
-    let answers = addresses.keys().zip(answers);
-    answers
-        .filter_map(|(id, answer)| Some((*id, answer.ok()?)))
-        .collect()
-}
-
 /// Returns the highest index at which two nodes have different states. This must never happen.
 fn find_disagreement(nodes: &[MemberHealth]) -> Option<u64> {
     let mut hashes: BTreeMap<u64, &str> = BTreeMap::new();
     let mut highest = None;
-    for own in nodes.iter().filter_map(|node| node.own.as_ref().ok()) {
+    for own in nodes.iter().filter_map(|node| node.own().ok()) {
         let hash = hashes.entry(own.applied_index).or_insert(&own.state_hash);
         if *hash != own.state_hash {
             highest = highest.max(Some(own.applied_index));
@@ -104,11 +77,7 @@ fn find_disagreement(nodes: &[MemberHealth]) -> Option<u64> {
     highest
 }
 
-fn table(
-    health: &Health,
-    avoids_leading: &BTreeMap<u64, bool>,
-    disagreement_index: Option<u64>,
-) -> String {
+fn table(health: &Health, disagreement_index: Option<u64>) -> String {
     let status = &health.view;
     let mut text = match &status.leader {
         Some(leader) => format!(
@@ -125,7 +94,8 @@ fn table(
         let _ = writeln!(text, "{warning}\n");
     }
     text.push_str(&format_rows(&health.members));
-    for (id, _) in avoids_leading.iter().filter(|(_, avoids)| **avoids) {
+    let reports = health.reports.iter();
+    for (id, _) in reports.filter(|(_, node)| node.settings.avoids_leading == Some(true)) {
         let _ = writeln!(
             text,
             "\nNode {id} has avoid_leading: it leads only while no other node can."
@@ -161,20 +131,16 @@ fn format_rows(nodes: &[MemberHealth]) -> String {
     ];
     let mut rows = vec![header.map(str::to_owned)];
     for node in nodes {
-        let (member, own) = (&node.member, &node.own);
+        let (member, own) = (&node.member, node.own());
         rows.push([
             member.node_id.to_string(),
-            own.as_ref()
-                .map_or("unreachable", |own| own.role.as_str())
+            own.map_or("unreachable", |own| own.role.as_str())
                 .to_owned(),
-            own.as_ref()
-                .map_or_else(|_| "-".to_owned(), |own| own.applied_index.to_string()),
+            own.map_or_else(|_| "-".to_owned(), |own| own.applied_index.to_string()),
             node.lag
                 .map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
-            own.as_ref()
-                .map_or_else(|_| "-".to_owned(), |own| own.version.clone()),
-            own.as_ref()
-                .map_or_else(|_| "-".to_owned(), |own| duration::short(own.uptime)),
+            own.map_or_else(|_| "-".to_owned(), |own| own.version.clone()),
+            own.map_or_else(|_| "-".to_owned(), |own| duration::short(own.uptime)),
             member.client_address.clone(),
         ]);
     }
@@ -207,15 +173,16 @@ struct NodeJson<'a> {
 }
 
 impl<'a> NodeJson<'a> {
-    fn new(node: &'a MemberHealth, avoids_leading: &BTreeMap<u64, bool>) -> Self {
+    fn new(node: &'a MemberHealth) -> Self {
+        let report = node.report.as_ref().ok();
         Self {
             member: &node.member,
-            reachable: node.own.is_ok(),
+            reachable: report.is_some(),
             condition: node.condition,
             lag: node.lag,
-            avoid_leading: avoids_leading.get(&node.member.node_id).copied(),
-            own: node.own.as_ref().ok(),
-            error: node.own.as_ref().err().map(String::as_str),
+            avoid_leading: report.and_then(|report| report.settings.avoids_leading),
+            own: node.own().ok(),
+            error: node.own().err(),
         }
     }
 }

@@ -16,7 +16,7 @@ pub(super) async fn members(client: &Client) -> Result<Value, Error> {
         "term": health.view.term,
         "failures_survived": health.failures_survived(),
         "refuses_grants": health.leader_refuses_grants(),
-        "has_faults": health.members.iter().any(|node| !node.faults.is_empty()),
+        "has_faults": health.members.iter().any(|node| node.faults().next().is_some()),
         "leases": health.view.live_leases,
         "waiters": health.view.waiters,
         "members": health.members.iter().map(member).collect::<Value>(),
@@ -24,7 +24,7 @@ pub(super) async fn members(client: &Client) -> Result<Value, Error> {
 }
 
 fn member(health: &MemberHealth) -> Value {
-    let own = health.own.as_ref().ok();
+    let own = health.own().ok();
     let problem = health
         .problems()
         .reduce(|all, next| format!("{all}. It {next}"));

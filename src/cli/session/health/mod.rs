@@ -17,7 +17,7 @@ mod text;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fencepost::{Address, Client, Error, Member, NodeReport, NodeStatus, Role};
+use fencepost::{Client, Error, Member, NodeReport, NodeStatus, Role};
 use serde::{Serialize, Serializer};
 
 use crate::session::answers::Answers;
@@ -43,21 +43,17 @@ pub(crate) struct Health {
     pub(crate) view: NodeStatus,
     /// By node id, learners included.
     pub(crate) members: Vec<MemberHealth>,
-    /// An address of each node that has answered, by node id.
-    pub(crate) addresses: BTreeMap<u64, Address>,
+    /// The report of each node that has answered, by node id, even if `view` does not list it as a member.
+    pub(crate) reports: BTreeMap<u64, NodeReport>,
 }
 
 pub(crate) struct MemberHealth {
     pub(crate) member: Member,
-    /// Its own status, or why there is none.
-    pub(crate) own: Result<NodeStatus, String>,
+    /// What it reports about itself, or why there is no report.
+    pub(crate) report: Result<NodeReport, String>,
     /// How many entries of the leader's log it lacks, if that is known.
     pub(crate) lag: Option<u64>,
     pub(crate) condition: Condition,
-    /// What it reports about itself, like the following fields. Each text includes the remedy.
-    pub(crate) why_no_grants: Option<String>,
-    pub(crate) faults: Vec<String>,
-    warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,11 +150,10 @@ pub(crate) async fn check_from(client: &Client, mut view: NodeStatus) -> Health 
             false => PATIENCE,
         };
         if !may_improve || elapsed >= patience {
-            let addresses = answers.addresses();
             return Health {
                 view,
                 members,
-                addresses,
+                reports: answers.into_reports(),
             };
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -187,15 +182,8 @@ impl Goal {
         member: &Member,
         report: Result<&NodeReport, String>,
     ) -> MemberHealth {
-        let (why_no_grants, faults, warnings) = match report {
-            Ok(it) => (
-                it.why_no_grants.clone(),
-                it.faults.clone(),
-                it.warnings.clone(),
-            ),
-            Err(_) => Default::default(),
-        };
-        let own = report.map(|report| report.status.clone());
+        let own = report.as_ref().map(|report| &report.status);
+        let refuses_grants = report.as_ref().is_ok_and(|it| it.why_no_grants.is_some());
         // A leader that has stopped answering cannot confirm itself.
         let is_witness =
             view.role == Role::Leader && (own.is_ok() || member.node_id != view.node_id);
@@ -203,11 +191,11 @@ impl Goal {
         let answers_leader = contact.is_some_and(|ago| ago < self.contact_within);
         let leader = view.leader.as_ref().map(|leader| leader.node_id);
         let leads_view = view.role != Role::Leader && leader == Some(member.node_id);
-        let condition = match &own {
+        let condition = match own {
             Ok(own) if own.why_no_part.is_some() => Condition::NotReady,
             Ok(own) if !own.in_touch => Condition::CutOff,
             Ok(own) if own.applied_index < self.index => Condition::Behind,
-            Ok(_) if answers_leader && why_no_grants.is_some() => Condition::CannotGrant,
+            Ok(_) if answers_leader && refuses_grants => Condition::CannotGrant,
             Ok(_) if answers_leader => Condition::Ready,
             Ok(_) => Condition::Unconfirmed,
             Err(_) if answers_leader && member.matched_index < Some(self.index) => {
@@ -222,17 +210,28 @@ impl Goal {
             .filter(|_| condition != Condition::Unreachable);
         MemberHealth {
             member: member.clone(),
-            own,
+            report: report.cloned(),
             lag: matched.map(|matched| view.last_log_index.saturating_sub(matched)),
             condition,
-            why_no_grants,
-            faults,
-            warnings,
         }
     }
 }
 
 impl MemberHealth {
+    /// Its own status, or why there is none.
+    pub(crate) fn own(&self) -> Result<&NodeStatus, &str> {
+        let report = self.report.as_ref().map_err(String::as_str)?;
+        Ok(&report.status)
+    }
+
+    pub(crate) fn why_no_grants(&self) -> Option<&str> {
+        self.report.as_ref().ok()?.why_no_grants.as_deref()
+    }
+
+    pub(crate) fn faults(&self) -> impl Iterator<Item = &String> {
+        self.report.iter().flat_map(|report| &report.faults)
+    }
+
     /// Whether a later look may find a better condition. `leader_answers` is whether the leader answers the caller.
     fn may_improve(&self, leader_answers: bool) -> bool {
         match self.condition {
@@ -240,7 +239,7 @@ impl MemberHealth {
                 false
             }
             Condition::Behind => true,
-            Condition::Unconfirmed => leader_answers && self.own.is_ok(),
+            Condition::Unconfirmed => leader_answers && self.report.is_ok(),
             Condition::Unreachable => self.member.last_contact.is_some_and(|ago| ago < PATIENCE),
         }
     }
@@ -248,7 +247,7 @@ impl MemberHealth {
     fn awaits_heartbeat(&self) -> bool {
         let is_recent = |ago| ago < HEARTBEAT_PATIENCE;
         self.condition == Condition::Unconfirmed
-            && self.own.is_ok()
+            && self.report.is_ok()
             && self.member.last_contact.is_some_and(is_recent)
     }
 }
@@ -264,21 +263,21 @@ impl Health {
 
     /// How many of these working voters can fail, if it does not matter which.
     pub(crate) fn spare_among(&self, voters: &[&MemberHealth]) -> usize {
-        let granting = voters.iter().filter(|node| node.why_no_grants.is_none());
+        let granting = voters.iter().filter(|node| node.why_no_grants().is_none());
         let for_quorum = voters.len().saturating_sub(self.quorum());
         for_quorum.min(granting.count().saturating_sub(1))
     }
 
     /// The working voters that make grants when they lead, as far as is known.
     pub(crate) fn granting(&self) -> impl Iterator<Item = &MemberHealth> {
-        self.working().filter(|node| node.why_no_grants.is_none())
+        self.working().filter(|node| node.why_no_grants().is_none())
     }
 
     /// Whether the leader says that it makes no new grants.
     pub(crate) fn leader_refuses_grants(&self) -> bool {
         let is_leader = |own: &NodeStatus| own.role == Role::Leader && own.in_touch;
         let mut voters = self.voters();
-        voters.any(|node| node.why_no_grants.is_some() && node.own.as_ref().is_ok_and(is_leader))
+        voters.any(|node| node.why_no_grants().is_some() && node.own().is_ok_and(is_leader))
     }
 
     /// A follower does not know who answers the leader, and a caller need not reach all nodes. So only the leader's
@@ -324,7 +323,7 @@ impl Health {
         match node.condition {
             Condition::Behind | Condition::NotReady => true,
             // It hears the leader, but its replies are lost or late.
-            Condition::Unconfirmed => self.leader_answers() && node.own.is_ok(),
+            Condition::Unconfirmed => self.leader_answers() && node.report.is_ok(),
             Condition::Ready
             | Condition::CannotGrant
             | Condition::CutOff

@@ -17,15 +17,14 @@ impl MemberHealth {
 
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
         let id = self.member.node_id;
-        self.warnings
-            .iter()
-            .map(move |text| format!("node {id}: {text}"))
+        let warnings = self.report.iter().flat_map(|report| &report.warnings);
+        warnings.map(move |text| format!("node {id}: {text}"))
     }
 
     fn condition_problem(&self) -> Option<String> {
         let firewall = "Check that the other nodes run, and that no firewall blocks a peer port";
         let speed = "Check its disk, its CPU time and its network";
-        Some(match (self.condition, &self.own) {
+        Some(match (self.condition, self.own()) {
             (Condition::Ready | Condition::CannotGrant, _) => return None,
             (Condition::Unconfirmed, Err(why)) => format!("works with its peers, but {why}"),
             (Condition::Behind, Err(why)) => format!("is behind, and {why}. {speed}"),
@@ -51,13 +50,10 @@ impl MemberHealth {
     }
 
     fn reported_problems(&self) -> impl Iterator<Item = String> {
-        let why_no_part = (self.own.as_ref().ok()).and_then(|own| own.why_no_part.as_ref());
-        let refusal = self
-            .why_no_grants
-            .as_ref()
-            .filter(|why| Some(*why) != why_no_part);
+        let why_no_part = self.own().ok().and_then(|own| own.why_no_part.as_deref());
+        let refusal = self.why_no_grants().filter(|why| Some(*why) != why_no_part);
         let refusal = refusal.map(|why| format!("cannot grant locks: {why}"));
-        let faults = self.faults.iter().map(|fault| format!("reports: {fault}"));
+        let faults = self.faults().map(|fault| format!("reports: {fault}"));
         refusal.into_iter().chain(faults)
     }
 }
@@ -69,7 +65,7 @@ impl Health {
         self.members.iter().flat_map(|node| {
             let is_explained = !self.leader_answers()
                 && node.condition == Condition::Unconfirmed
-                && node.own.is_ok();
+                && node.report.is_ok();
             let condition = node.condition_problem().filter(|_| !is_explained);
             let problems = condition.into_iter().chain(node.reported_problems());
             problems.map(|problem| format!("Node {} {problem}.", node.member.node_id))
@@ -87,7 +83,7 @@ impl fmt::Display for Health {
             (false, false) => self.voters_in(&[Condition::Unreachable]),
         };
         missing.retain(|id| *id != self.view.node_id.to_string());
-        let refusing = ids(self.working().filter(|node| node.why_no_grants.is_some()));
+        let refusing = ids(self.working().filter(|node| node.why_no_grants().is_some()));
         for (what, ids) in [
             ("no contact with", &missing),
             ("not ready:", &self.not_ready()),
