@@ -97,6 +97,16 @@ async fn a_wrong_clock_stops_a_new_cluster_and_is_a_warning_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn frequent_changes_of_the_leader_are_a_warning() {
+    let cluster = Cluster::start_patient().await;
+    for _ in 0..7 {
+        let next = cluster.wait_until_ready().await % 3 + 1;
+        wait_for(&cluster, &format!("cluster transfer-leader {next}"), 0, "").await;
+    }
+    wait_for_warning(&cluster, "the leader has changed more than six times").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_that_a_node_cannot_use_are_warnings_until_they_are_corrected() {
     let (cluster, _) = secured_node().await;
     for (file, text) in [

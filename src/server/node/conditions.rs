@@ -24,9 +24,6 @@ use crate::{
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Clocks that agree can explain 20 s.
-const TOKENS_AHEAD_MAX: Duration = Duration::from_secs(60);
-
 /// A lease ends late if it is still there this long after its time is up.
 const OVERDUE_MAX: Duration = Duration::from_secs(5);
 
@@ -121,7 +118,7 @@ pub(super) async fn report(node: Arc<HealthMonitor>) {
         }
         let leads = node.raft.leadership().borrow().role == Role::Leader;
         if leads && node.raft.contact(now) == ClusterContact::InTouch {
-            warnings.extend(clock_warnings(&node));
+            warnings.extend(node.raft.clock_warnings());
             let of_state = |replica: &Replica| state_warnings(replica, now);
             warnings.extend(node.raft.state().read(of_state).unwrap_or_default());
         }
@@ -159,26 +156,6 @@ fn node_warnings(node: &HealthMonitor) -> Vec<String> {
             format!("{usage}: let each program share one client, or raise `max_connections`")
         }),
     );
-    warnings
-}
-
-fn clock_warnings(leader: &HealthMonitor) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if let Some(clocks) = leader.raft.differing_clocks() {
-        warnings.push(format!("{clocks}: synchronize the clocks"));
-    } else if leader.raft.is_clock_wrong() {
-        warnings.push(
-            "its clock is wrong, so the tokens do not follow it: correct it as its log says"
-                .to_owned(),
-        );
-    }
-    let ahead = leader.raft.floor_ahead();
-    if ahead > TOKENS_AHEAD_MAX {
-        warnings.push(format!(
-            "the tokens are {} s ahead of its clock: see \"Tokens ahead of the clock\" in docs/failure-modes.md",
-            ahead.as_secs()
-        ));
-    }
     warnings
 }
 
@@ -243,7 +220,37 @@ fn near_limit(what: &str, used: u64, max: u64) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use fencepost_core::{
+        grant::{ClusterId, Ttl},
+        resource::{Holder, IssuerName, ResourceName},
+    };
+    use fencepost_issuer::{Acquire, Command, LogId, RequestKey};
+
     use super::*;
+
+    #[test]
+    fn a_lease_that_is_long_overdue_is_a_warning() {
+        let machine = Machine::new(IssuerName::new("test").unwrap(), ClusterId::new(1));
+        let mut replica = Replica::new(machine, clock::now());
+        let acquire = Command::Acquire(Acquire {
+            resource: ResourceName::new("a").unwrap(),
+            holder: Holder::new("h").unwrap(),
+            ttl: Ttl::default(),
+            request: RequestKey::from_bytes([1; 16]),
+            attempt: 1,
+            asked_at: None,
+            wait_ms: 0,
+            stamped_at_ms: 0,
+        });
+        let first = LogId::new(1, 1);
+        replica.apply(first, &acquire, clock::now()).unwrap();
+
+        let limit = replica.next_deadline().unwrap() + OVERDUE_MAX;
+        assert!(state_warnings(&replica, limit).is_empty());
+        let warnings = state_warnings(&replica, limit + Duration::from_millis(1));
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(warnings[0].starts_with("leases end late"), "{warnings:?}");
+    }
 
     #[test]
     fn an_event_counts_only_within_its_window() {

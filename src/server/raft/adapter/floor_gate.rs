@@ -18,6 +18,8 @@ pub(in crate::raft) struct FloorState {
     pub(in crate::raft) obstacle: Option<String>,
     /// Whether this leader's clock differs from those of a majority, or is too far in the future for the tokens to follow.
     pub(super) is_clock_wrong: bool,
+    /// What this leader's last comparison of the clocks has found, for the status.
+    warnings: Vec<String>,
 }
 
 impl FloorGate {
@@ -48,6 +50,18 @@ impl FloorGate {
 
     pub(in crate::raft) fn is_clock_wrong(&self) -> bool {
         self.0.borrow().is_clock_wrong
+    }
+
+    pub(in crate::raft) fn warnings(&self) -> Vec<String> {
+        self.0.borrow().warnings.clone()
+    }
+
+    /// Does not wake the commands that wait for the floor.
+    pub(in crate::raft) fn set_warnings(&self, warnings: Vec<String>) {
+        self.0.send_if_modified(|state| {
+            state.warnings = warnings;
+            false
+        });
     }
 
     /// Records the result of a comparison. Returns whether the leader's clock was right before and is wrong now.

@@ -468,14 +468,9 @@ impl RaftNode {
         self.groups.floor_gate.is_clock_wrong()
     }
 
-    /// Says which clocks of the voters differ from this leader's, if any do.
-    pub(crate) fn differing_clocks(&self) -> Option<String> {
-        let status = self.status();
-        let voters = status.members.iter().filter(|member| member.is_voter);
-        let others = voters.map(|member| member.node_id);
-        let others = others.filter(|id| *id != status.node_id);
-        let clocks = self.groups.liveness.compare_clocks(others);
-        clocks.has_differences().then(|| clocks.to_string())
+    /// What this leader has found wrong with the clocks of the voters, as texts with their remedies.
+    pub(crate) fn clock_warnings(&self) -> Vec<String> {
+        self.groups.floor_gate.warnings()
     }
 
     /// Why this leader of a new cluster issues no tokens yet.

@@ -120,6 +120,7 @@ impl FloorTask {
                 () = ended => {}
             }
             self.gate.set_clock(false, None);
+            self.gate.set_warnings(Vec::new());
         }
     }
 
@@ -157,6 +158,7 @@ impl FloorTask {
                     floor.open(term);
                 }
             }
+            floor.set_warnings(self.status_warnings(&clocks));
             if floor.term() == term {
                 self.follow_majority(term, &clocks, agrees, compared_at, &mut majority_time)
                     .await;
@@ -169,6 +171,26 @@ impl FloorTask {
             })
             .await;
         }
+    }
+
+    fn status_warnings(&self, clocks: &ClockComparison) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if clocks.has_differences() {
+            warnings.push(format!("{clocks}: synchronize the clocks"));
+        } else if self.gate.is_clock_wrong() {
+            warnings.push(
+                "its clock is wrong, so the tokens do not follow it: correct it as its log says"
+                    .to_owned(),
+            );
+        }
+        let ahead = floor_ahead(&self.view, &self.local);
+        if ahead > AHEAD_MAX {
+            warnings.push(format!(
+                "the tokens are {} s ahead of its clock: see \"Tokens ahead of the clock\" in docs/failure-modes.md",
+                ahead.as_secs()
+            ));
+        }
+        warnings
     }
 
     fn warn_if_ahead(&self, next_warning: &mut Instant) {
