@@ -4,16 +4,13 @@
 //! has missed its quorum for twice `election_max`. A second later the calls end, and only then do their callers retry. So a
 //! new leader postpones two kinds of proposals. No log entry changes its outcome.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fencepost_core::{limits::UNCLAIMED_LEASE_MS, token::TokenValue};
 use fencepost_issuer::{Machine, RequestKey};
 
-use super::liveness::DETACHED_AFTER;
+use super::timing::{DETACHED_AFTER, RETURN_TIME};
 use crate::raft::RaftNode;
-
-/// From the last acknowledged report until the caller has returned: the second above, and half a second for its retry.
-const RETURN_TIME: Duration = Duration::from_millis(1_500);
 
 pub(crate) struct InheritedWaiters {
     /// The end of the log when this leadership began.

@@ -1,16 +1,11 @@
 //! Detects waiters whose callers have disconnected.
 
-use std::{
-    collections::HashMap,
-    time::{Duration, Instant},
-};
+use std::{collections::HashMap, time::Instant};
 
 use fencepost_issuer::RequestKey;
 
+use super::timing::DETACHED_AFTER;
 use crate::raft::OpenCall;
-
-/// A waiter is removed from its queue if no node has reported it for this long.
-pub(crate) const DETACHED_AFTER: Duration = Duration::from_secs(2);
 
 /// The leader's record of when each waiter was last reported. A new leader starts without records, and treats all
 /// waiters as present.
@@ -79,6 +74,8 @@ fn is_expired(at: Instant, now: Instant) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::clock;
 

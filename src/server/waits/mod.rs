@@ -1,6 +1,6 @@
 //! The calls that wait in a queue at this node, and, on the leader, which waiters still have an open call.
 //!
-//! The queue itself is replicated state. This module keeps what is *not* replicated.
+//! The queue itself is replicated state. This module keeps what is *not* replicated. [`timing`] relates its times.
 //!
 //! # At every node
 //!
@@ -31,6 +31,7 @@ mod liveness;
 mod open_calls;
 mod recalls;
 mod sink;
+mod timing;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -46,6 +47,7 @@ use counters::QueueCounters;
 pub(crate) use inherited::InheritedWaiters;
 pub(crate) use liveness::WaiterLiveness;
 pub(crate) use recalls::Recallable;
+pub(crate) use timing::UNACKNOWLEDGED_RESPONSE_TIMEOUT;
 
 pub use calls::{WaitError, WaitHandle, WaitOutcome, WaitingCalls};
 pub use clients::WaitingClient;

@@ -8,23 +8,14 @@ use std::{
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::Waits;
+use super::{
+    Waits,
+    timing::{REPORT_INTERVAL, RETRY_DELAY, UNACKNOWLEDGED_MAX},
+};
 use crate::{
     clock::{self, GapDetector},
     raft::{ClusterContact, OpenCall, RaftNode},
 };
-
-/// If this node crashes just before a report, its callers have 1.6 s left: the promised 1.5 s, and one [`RETRY_DELAY`].
-const REPORT_INTERVAL: Duration = Duration::from_millis(400);
-
-/// The delay after a failed report. It allows several attempts before the calls end. Retries of callers cause reports at
-/// most this often.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// How long the leader may leave reports unacknowledged before this node ends the calls. This is half the
-/// time after which the leader removes waiters from their queues, so callers can retry at another node in
-/// time.
-const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 

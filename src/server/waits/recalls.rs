@@ -16,18 +16,8 @@ use std::{
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_issuer::RequestKey;
 
+use super::timing::{RECALL_AGE_MIN, RECALL_REPORTED_FOR, REPEATED_RECALL_AGE_MIN};
 use crate::raft::OpenCall;
-
-/// How long a recalled call is still reported. With the 2 s of the leader, its caller has time for a pause of 3 s and a retry.
-/// Any longer, and a frozen process would get a fourth grant.
-const REPORTED_FOR: Duration = Duration::from_millis(1_500);
-
-/// A younger call shows that its process runs. Without this limit, very short leases could keep all callers retrying.
-const AGE_MIN: Duration = Duration::from_secs(1);
-
-/// The same for a call that repeats its request with a higher attempt. A frozen process abandons two more grants within 4 s of
-/// the first recall, and a live one with hundreds of waiters could not repeat them all each time.
-const REPEATED_AGE_MIN: Duration = Duration::from_secs(5);
 
 /// Expiries that are further apart are taken for separate faults.
 const RELATED_WITHIN: Duration = Duration::from_secs(10);
@@ -73,9 +63,9 @@ impl Recalls {
         now: Instant,
     ) {
         let age_min = if call.is_repeated {
-            REPEATED_AGE_MIN
+            REPEATED_RECALL_AGE_MIN
         } else {
-            AGE_MIN
+            RECALL_AGE_MIN
         };
         let queued = QueuedCall {
             request,
@@ -120,7 +110,7 @@ impl Recalls {
     }
 
     pub(super) fn keep_reporting(&mut self, call: OpenCall, now: Instant) {
-        self.recalled.push_back((now + REPORTED_FOR, call));
+        self.recalled.push_back((now + RECALL_REPORTED_FOR, call));
     }
 
     /// Adds the recalled calls to a report, and forgets those for which it is the last one.

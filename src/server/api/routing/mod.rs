@@ -32,7 +32,7 @@ use super::{
 use crate::{
     access::CallOrigin,
     clock,
-    waits::{WaitHandle, WaitOutcome},
+    waits::{UNACKNOWLEDGED_RESPONSE_TIMEOUT, WaitHandle, WaitOutcome},
 };
 use forward::ForwardedCallError;
 
@@ -41,10 +41,6 @@ pub(super) use forward::forward_status;
 /// How long a call waits until a leader is known. After that, the caller should try another node, which may
 /// know one.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
-
-/// How long a waiting call still expects the leader's response after this node has stopped reporting it. The report
-/// may have failed before this leader was elected. The caller has the rest of a second to keep its position.
-const UNACKNOWLEDGED_RESPONSE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A call whose caller has the right to make it.
 #[derive(Clone, Copy, Debug)]
