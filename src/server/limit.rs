@@ -1,8 +1,11 @@
 //! Limits how many of something exist at once.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// How long callers should wait after an overload error before they retry: a few group commits.
+pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// A limit on how many of something exist at once. Clones share the count.
 #[derive(Clone, Debug)]

@@ -4,7 +4,6 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -14,8 +13,7 @@ use hyper::body::Incoming;
 use tonic::{Status, codegen::StdError, codegen::http::HeaderMap};
 
 use super::stream::{MessageTimeout, SMALL_BYTES, StreamUsage};
-
-const RETRY_AFTER: Duration = Duration::from_millis(50);
+use crate::limit::RETRY_AFTER;
 
 pub(super) fn out_of_memory(stream: &StreamUsage) -> Failure {
     let message = match stream.budget().has_only_own() {

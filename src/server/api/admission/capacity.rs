@@ -12,9 +12,9 @@ use fencepost_proto::failure::{Failure, Reason};
 
 use super::turns::{CallerKey, Step, Turn, Turns};
 use crate::{
-    api::base::{Priority, RETRY_AFTER},
+    api::base::Priority,
     clock,
-    limit::{Limit, Permit},
+    limit::{Limit, Permit, RETRY_AFTER},
     port::ConnectionLoad,
 };
 

@@ -7,9 +7,6 @@ use tonic::Status;
 
 use crate::{raft::LeaderHint, telemetry::Metrics};
 
-/// How long callers should wait after an overload error before they retry: a few group commits.
-pub(in crate::api) const RETRY_AFTER: Duration = Duration::from_millis(50);
-
 /// How often a call without a leader looks for one.
 pub(in crate::api) const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -9,8 +9,7 @@ mod node;
 pub(super) mod validate;
 
 pub(super) use error::{
-    CallError, LEADER_CHECK_INTERVAL, RETRY_AFTER, caller_left, failure_status, no_leader,
-    node_stopping,
+    CallError, LEADER_CHECK_INTERVAL, caller_left, failure_status, no_leader, node_stopping,
 };
 pub(super) use node::{NodeView, leader_message};
 

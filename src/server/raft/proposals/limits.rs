@@ -6,7 +6,7 @@
 //! request only leaves a tombstone, and anyone can make up such requests, so these have a small separate
 //! limit.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use fencepost_core::grant::LeftHow;
 use fencepost_issuer::{Command, Replica, RequestStatus};
@@ -15,9 +15,6 @@ use crate::{
     limit::Limit,
     raft::{adapter::ProposalPermit, disk::Disk},
 };
-
-/// How long a refused caller should wait: a few group commits.
-pub(super) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// The limit of withdrawals of unknown requests is the limit of new work divided by this.
 const UNKNOWN_WITHDRAWALS_DIVISOR: usize = 64;

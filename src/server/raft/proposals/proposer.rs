@@ -16,9 +16,10 @@ use openraft::{
 use tokio::{sync::mpsc, time::timeout_at};
 
 use super::{
-    limits::{ProposalClass, ProposalLimits, RETRY_AFTER},
+    limits::{ProposalClass, ProposalLimits},
     queue::{self, QueuedProposal},
 };
+use crate::limit::RETRY_AFTER;
 use crate::raft::{
     ProposeError, StateView,
     adapter::{

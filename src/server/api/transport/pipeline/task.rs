@@ -18,9 +18,10 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Status, Streaming};
 
 use crate::api::{
-    base::{RETRY_AFTER, node_stopping},
+    base::node_stopping,
     transport::{Api, malformed::malformed_request},
 };
+use crate::limit::RETRY_AFTER;
 
 use super::{Batch, OperationCost, OutgoingResponse, PipelineUsage, operation};
 
