@@ -189,6 +189,25 @@ func TestEmptyBudgetLeavesOneRetryBeforeTheTimeEnds(t *testing.T) {
 	}
 }
 
+func TestCallThatWaitsForTheBudgetUsesTheNodeThatOthersHaveFound(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.at > 0 {
+			e.header.Leader.Address = "node:2"
+		}
+		if e.is("Inspect", 1) {
+			e.overload()
+		} else if e.node == 1 && e.at > 2*time.Second {
+			e.hang()
+		}
+	}, func(f *fake) {
+		f.drainBudget()
+		// A second call learns of the new leader before the old one freezes. The first has only one retry.
+		time.AfterFunc(time.Second, func() { f.inspectCode() })
+		equal(f, f.inspectCode(), codes.OK)
+		f.wantNodesOf("Inspect", 1, 1, 2)
+	})
+}
+
 func TestOnlyTheFirstSecondOfAnOutageNeedsNoBudget(t *testing.T) {
 	for _, c := range []struct{ outage, low, high time.Duration }{{600 * ms, 600 * ms, 900 * ms}, {2000 * ms, 9000 * ms, 9000 * ms}} {
 		simulate(t, on("Inspect", outage(0, c.outage)), func(f *fake) {
