@@ -30,4 +30,4 @@ jobs:
           fetch-depth: 0 # some steps compare with the commits of releases
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run ${{ inputs.all && '--all' || '' }}
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run ${{ (github.event_name == 'push' || inputs.all) && '--all' || '' }}
