@@ -50,7 +50,7 @@ fn since_1970() -> Duration {
 /// wrong clock. Release builds lack this switch, because it moves the token floor for ever.
 #[cfg(debug_assertions)]
 fn shift_for_test(now: SystemTime) -> SystemTime {
-    static SECONDS: std::sync::LazyLock<i32> = std::sync::LazyLock::new(|| {
+    static SECONDS: std::sync::LazyLock<i64> = std::sync::LazyLock::new(|| {
         let seconds = std::env::var("FENCEPOST_TEST_CLOCK_SHIFT_SECONDS").ok();
         let Some(seconds) = seconds.and_then(|text| text.parse().ok()) else {
             return 0;
@@ -58,7 +58,7 @@ fn shift_for_test(now: SystemTime) -> SystemTime {
         tracing::warn!(seconds, "the wall clock of this node is shifted for a test");
         seconds
     });
-    let shift = Duration::from_secs(SECONDS.unsigned_abs().into());
+    let shift = Duration::from_secs(SECONDS.unsigned_abs());
     match *SECONDS < 0 {
         true => now - shift,
         false => now + shift,

@@ -97,6 +97,18 @@ async fn a_wrong_clock_stops_a_new_cluster_and_is_a_warning_later() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clock_in_the_far_future_is_a_warning_although_no_other_differs() {
+    let mut cluster = Cluster::new(1).await;
+    cluster.start_and_wait().await;
+    // A cluster that has never issued a token would refuse grants instead.
+    cluster.wait_for_grant(1, "a").await;
+    cluster.kill(1);
+    cluster.shift_clock(1, 110 * 365 * 86_400);
+    cluster.start(1);
+    wait_for_warning(&cluster, "node 1: its clock is wrong").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frequent_changes_of_the_leader_are_a_warning() {
     let cluster = Cluster::start_patient().await;
     for _ in 0..7 {
