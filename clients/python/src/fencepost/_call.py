@@ -14,6 +14,7 @@ from ._call_limit import Budget, CallLimit, Permit
 from ._discovery import KnownCluster, other_cluster
 from ._errors import CallFailedError
 from ._events import EventQueue
+from ._loop import await_either
 from ._members import Members
 from ._node import PROBE_SECONDS, AttemptError, Code, Connection, Node, OldNodeError
 from ._router import Router
@@ -314,14 +315,15 @@ class Calls:
             self.warn_unavailable(self.explain(error), since)
 
     def _accept(self, node: Node, attempt: int, response: Any) -> None:
-        self._router.reject_if_reused(node, response.header, self.cluster.cluster_id)
+        header = response.header  # Each access makes a new object.
+        self._router.reject_if_reused(node, header, self.cluster.cluster_id)
         # Any cluster may have taken over an outdated address. That is no conflict.
-        is_other = response.header.cluster_id != self.cluster.cluster_id
+        is_other = header.cluster_id != self.cluster.cluster_id
         is_reused = is_other and self._router.is_outdated(node)
-        if is_reused or not self.cluster.accepts(node, response.header):
+        if is_reused or not self.cluster.accepts(node, header):
             raise other_cluster(node)
-        self._router.record_response(node, attempt, response.header)
-        self._members.on_response(response.header)
+        self._router.record_response(node, attempt, header)
+        self._members.on_response(header)
 
     def _failure(self, error: AttemptError, budget: Budget) -> CallFailedError:
         code = int(error.code.value[0])
@@ -364,7 +366,7 @@ class Calls:
         try:
             while True:
                 probe = connection.probe(PROBE_SECONDS * backoff.timeout_scale)
-                await asyncio.wait([attempt, probe], return_when=asyncio.FIRST_COMPLETED)
+                await await_either(attempt, probe)
                 if attempt.done():
                     return attempt.result()
                 round_trip = probe.result()

@@ -59,7 +59,7 @@ class CleanupJob:
                 attempt=acquire.attempt,
                 asked_at=acquire.asked_at if isinstance(acquire, pb.AcquireRequest) else None,
             )
-        if (rest := self.limits.until_minimum(_clock.now())) > 0:
+        if self.limits.at_least and (rest := self.limits.until_minimum(_clock.now())) > 0:
             item = pb.RenewItem(resource=acquire.resource, holder=acquire.holder, token=self.token)
             item.ttl_ms = max(math.ceil(rest * 1000), _TTL_MS_MIN)
             return pb.RenewRequest(items=[item])

@@ -15,6 +15,7 @@ import asyncio
 from _thread import get_ident
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import grpc
@@ -26,7 +27,7 @@ from ._channel import open_channel
 from ._credentials import Credentials
 from ._errors import FencepostError
 from ._fork import gate, never_finalized
-from ._loop import complete
+from ._loop import Timeout, complete
 from ._node import AttemptError, Code, Connection, Node
 from ._threads import Signal, is_client_call, require_real_threads, spawn
 from .v1.cluster_pb2_grpc import ClusterStub
@@ -104,29 +105,20 @@ class GrpcConnection(Connection):
                 self._node.retire_if_silent(self, began, is_urgent)
             raise
         response = call.result()
-        self._record_response(response.header.node_id)
-        if not response.header.cluster_id:
-            raise AttemptError(f"{self._node} is in no cluster: {response.header.why_no_part}")
+        header = response.header
+        self._record_response(header.node_id)
+        if not header.cluster_id:
+            raise AttemptError(f"{self._node} is in no cluster: {header.why_no_part}")
         return response
 
     async def _attempt(self, request: Message, deadline: float, stays_open: bool) -> Any:
         """Returns a call that has ended."""
         # gRPC adds a timeout to `time.time()`. If that is faked, only the timer ends the call.
         has_deadline = not _clock.is_wall_clock_faked()
-        loop = asyncio.get_running_loop()
-        done: asyncio.Future[None] = loop.create_future()
+        done: asyncio.Future[None] = asyncio.Future()
         call = await self._start(request, deadline if has_deadline else None, stays_open, done)
-        timer: asyncio.TimerHandle
-
-        def expire(steps: int) -> None:
-            nonlocal timer
-            if steps:
-                timer = loop.call_later(_LATE_SECONDS / _LATE_STEPS, expire, steps - 1)
-            else:
-                complete(done)
-
         try:
-            timer = loop.call_at(deadline, expire, has_deadline * _LATE_STEPS)
+            timer = Timeout(deadline, partial(_expire, done, has_deadline * _LATE_STEPS))
             try:
                 await done
             finally:
@@ -211,9 +203,11 @@ class GrpcConnection(Connection):
 
         def wake(call: Any) -> None:
             self._open.discard(call)
-            with suppress(RuntimeError):  # A cancelled call can outlast the loop.
+            try:  # noqa: SIM105 (`suppress` is slower)
                 loop.call_soon_threadsafe(end, call)
-            if get_ident() != own_thread:
+            except RuntimeError:  # A cancelled call can outlast the loop.
+                pass
+            if not self._open and get_ident() != own_thread:
                 self._idle()
 
         return await gate.start(start, wake, stays_open=stays_open)
@@ -251,6 +245,14 @@ class GrpcConnection(Connection):
         current = self._node.credentials
         is_old = current is not None and (current != credentials or current.tls != self._tls)
         return AttemptError(message, code, info, was_sent=was_sent, had_old_credentials=is_old)
+
+
+def _expire(done: asyncio.Future[None], steps: int) -> None:
+    """Ends the wait for a late call. As a closure, it would leave a cycle behind each call."""
+    if steps and not done.done():
+        done.get_loop().call_later(_LATE_SECONDS / _LATE_STEPS, _expire, done, steps - 1)
+    else:
+        complete(done)
 
 
 def _error_info(call: Any) -> Mapping[str, str] | None:

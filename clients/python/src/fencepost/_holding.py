@@ -182,9 +182,9 @@ class Holding(Operation[list[Grant]]):
                     message = f"{error}; {_DEADLOCK}"
                     raise NotAcquiredError(resource, error.holder, message=message) from None
             wait = self._remaining_wait()
-        own = services.renewer.grant_of(resource)
         part = Acquisition(services, resource, holder, ttl, wait, limits)
         if wait == math.inf:  # No error will end this wait.
+            own = services.renewer.grant_of(resource)
             if own and self.terms.is_inside(own):
                 warn(f"an election waits for its own caller: {_NESTED}", resource)
             part.budget.outage = OutageWatch(part.timeout, partial(self._report_outage, services))

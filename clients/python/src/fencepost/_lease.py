@@ -78,7 +78,7 @@ class Grant:
     def unwanted_loss(self) -> LeaseLostError | None:
         """Like `loss`, but a lease that its holder has ended is not lost."""
         loss = self.loss()
-        return None if self.is_ended_by_holder() else loss
+        return None if loss and self.is_ended_by_holder() else loss
 
     def is_ended_by_holder(self) -> bool:
         return self._has_ended_as(RELEASED, DETACHED)
@@ -126,7 +126,8 @@ class Grant:
     def end(self, reason: Loss = RELEASED) -> None:
         """Ends the lease. The first reason is final."""
         self._end_reason.set(reason)
-        self.give_notices(0)
+        if self.notices:
+            self.give_notices(0)
 
     def listen(self, listener: Callable[[LeaseLostError], None]) -> None:
         """Calls `listener`, which must not block, once the lease is lost."""

@@ -14,10 +14,11 @@ _END_REASONS = {
     pb.ENDED_HOW_REVOKED: REVOKED,
     pb.ENDED_HOW_SUPERSEDED: SUPERSEDED,
 }
+_UNKNOWN = Loss("unknown", "the cluster does not know it")
 
 
 def end_reason(ended: pb.Ended) -> Loss:
-    return _END_REASONS.get(ended.how, Loss("unknown", "the cluster does not know it"))
+    return _END_REASONS.get(ended.how, _UNKNOWN)
 
 
 def renew_request(grants: list[Grant]) -> pb.RenewRequest:

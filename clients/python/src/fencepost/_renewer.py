@@ -32,12 +32,13 @@ class Renewer:
         self._stall_renewer = StallRenewer(calls, self._stalls, lambda: list(self._grants.copy()))
 
     def add(self, grant: Grant) -> None:
+        now = _clock.now()
         if not self._grants:
-            self._stalls.restart(_clock.now())
+            self._stalls.restart(now)
         grant.stalls = self._stalls
         self._grants[grant] = None
         self._by_resource[grant.fence.resource] = grant
-        self._tick_within(_until_renewal(grant, _clock.now()))
+        self._tick_within(_until_renewal(grant, now))
 
     def remove(self, grant: Grant) -> None:
         self._grants.pop(grant, None)

@@ -86,6 +86,8 @@ class Router:
 
     def current(self) -> list[Node]:
         """Returns the nodes that are not outdated, or all if there are no others."""
+        if not self.outdated:
+            return self.all
         return [node for node in self.all if not self.is_outdated(node)] or self.all
 
     def round_of(self, backoff: Backoff) -> list[Node]:
@@ -102,10 +104,11 @@ class Router:
         if chosen and not chosen.closed and chosen.failed_at < backoff.attempt_ended_at:
             return chosen
         nodes = self.round_of(backoff)
-        untried = [node for node in nodes if node not in backoff.tried] or nodes
-        if self._preferred in untried:
+        if backoff.tried:
+            nodes = [node for node in nodes if node not in backoff.tried] or nodes
+        if self._preferred in nodes:
             return self._preferred
-        return min(untried, key=lambda node: node.failed_at)
+        return min(nodes, key=lambda node: node.failed_at)
 
     def plan_retry(
         self, node: Node, error: AttemptError, backoff: Backoff, sent: float, is_urgent: bool
@@ -146,7 +149,8 @@ class Router:
     def prefer(self, answered: Node, header: ResponseHeader) -> None:
         self._preferred = self._answering = answered
         self._refresh_until = -math.inf
-        leaders = [n for n in self.all if header.leader.address in (n.endpoint, n.address)]
+        address = header.leader.address
+        leaders = [n for n in self.all if address in (n.endpoint, n.address)]
         if leaders and answered not in leaders:
             leader = min(leaders, key=lambda node: node.failed_at)
             if leader.failed_at < _clock.monotonic() - _AVOID_SECONDS:

@@ -140,8 +140,10 @@ class Signal:
 
     def set(self) -> None:
         if self._lock.locked():
-            with suppress(RuntimeError):  # Another thread was first.
+            try:  # noqa: SIM105 (`suppress` is slower)
                 self._lock.release()
+            except RuntimeError:  # Another thread was first.
+                pass
 
     def wait(self, timeout: float = -1) -> bool:
         """Returns whether the signal was set, and clears it."""
