@@ -122,9 +122,6 @@ pub(super) async fn report(node: Arc<HealthMonitor>) {
             let of_state = |replica: &Replica| state_warnings(replica, now);
             warnings.extend(node.raft.state().read(of_state).unwrap_or_default());
         }
-        if let Some(access) = node.api.access_control() {
-            warnings.extend(access.warnings());
-        }
         let faults = faults(&node);
         node.api.report_conditions(Conditions { faults, warnings });
         tokio::time::sleep(CHECK_INTERVAL).await;

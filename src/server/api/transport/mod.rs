@@ -167,10 +167,6 @@ impl Api {
         self.backend.report_conditions(conditions);
     }
 
-    pub(crate) fn access_control(&self) -> Option<&AccessControl> {
-        self.admission.access_control()
-    }
-
     pub(crate) fn caller_samples(&self) -> Vec<ConfiguredSample> {
         self.backend.caller_samples()
     }
