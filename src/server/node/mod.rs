@@ -5,7 +5,6 @@
 //! directory.
 
 mod conditions;
-mod cpu_warnings;
 mod descriptors;
 mod disk_warnings;
 mod error;
@@ -17,14 +16,12 @@ mod observer;
 mod process;
 #[cfg(feature = "simulation")]
 mod simulated;
-mod suspensions;
 
 use std::{
     sync::{Arc, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 
-use cpu_warnings::CpuWarnings;
 use disk_warnings::DiskWarnings;
 use fencepost_core::{limits::WAITERS_PER_RESOURCE_MAX, slew::SlewDetector};
 use fencepost_tls::{NodeTls, Port, TlsFiles};
@@ -266,10 +263,9 @@ impl Node {
         self.tasks.spawn(async move {
             match telemetry::serve_on(http_tls, ports.http, connection_limit, probe).await {}
         });
-        let lateness = self.raft.lateness().clone().measure();
+        let pauses = metrics.pauses.clone();
+        let lateness = self.raft.lateness().clone().measure(pauses);
         self.tasks.spawn(async move { match lateness.await {} });
-        let cpu_warnings = CpuWarnings::new(self.raft.lateness().clone(), Arc::clone(&metrics));
-        self.tasks.spawn(cpu_warnings.run());
         self.spawn_lease_tasks(&metrics);
         let (history, raft) = (Arc::clone(&self.history), self.raft.clone());
         self.tasks.spawn(history::run(history, raft));

@@ -19,9 +19,8 @@ use tokio_util::{either::Either, sync::CancellationToken};
 
 use super::{
     ConnectionLoad, Socket,
-    backpressure::ReadTurns,
+    backpressure::ReadGate,
     open_connections::{ConnectionSlot, ConnectionUsage},
-    pace::Pace,
 };
 use crate::{clock, limit::Limit};
 
@@ -74,9 +73,8 @@ pub struct Connection {
     is_write_blocked: bool,
     /// A read was skipped for that reason, and there may be data.
     has_skipped_read: bool,
-    pace: Pace,
     /// `None` at a port without backpressure.
-    turns: Option<ReadTurns>,
+    reads: Option<ReadGate>,
     slot: ConnectionSlot,
 }
 
@@ -85,7 +83,7 @@ impl Connection {
         stream: Either<Socket, ServerStream>,
         slot: ConnectionSlot,
         timeouts: ConnectionTimeouts,
-        turns: Option<ReadTurns>,
+        reads: Option<ReadGate>,
     ) -> Self {
         let (ConnectionTimeouts::Handshake { timeout, .. }
         | ConnectionTimeouts::OneRequest { timeout }) = timeouts;
@@ -98,8 +96,7 @@ impl Connection {
             timer: Some(Box::pin(tokio::time::sleep(timeout))),
             is_write_blocked: false,
             has_skipped_read: false,
-            pace: Pace::default(),
-            turns,
+            reads,
             slot,
         }
     }
@@ -209,16 +206,12 @@ impl Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Connection { pace, slot, .. } = &mut *self;
-        let is_paused = pace
-            .poll_ready(slot.usage().refusals(), context)
-            .is_pending();
-        if is_paused || self.is_write_blocked {
-            self.has_skipped_read |= self.is_write_blocked;
+        if self.is_write_blocked {
+            self.has_skipped_read = true;
             return self.wait(context);
         }
         let before = buffer.filled().len();
-        match self.poll_read_in_turn(context, buffer) {
+        match self.poll_gated_read(context, buffer) {
             Poll::Ready(Ok(())) => {
                 if !std::mem::replace(&mut self.has_received, true) {
                     self.warn_about_tls(&buffer.filled()[before..]);
@@ -227,25 +220,20 @@ impl Connection {
                 Poll::Ready(Ok(()))
             }
             Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-            Poll::Pending => {
-                if !self.turns.as_ref().is_some_and(ReadTurns::is_waiting) {
-                    self.pace.caught_up();
-                }
-                self.wait(context)
-            }
+            Poll::Pending => self.wait(context),
         }
     }
 
-    fn poll_read_in_turn(
+    fn poll_gated_read(
         &mut self,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Connection { stream, turns, .. } = self;
-        let Some(turns) = turns else {
+        let Connection { stream, reads, .. } = self;
+        let Some(reads) = reads else {
             return Pin::new(stream).poll_read(context, buffer);
         };
-        let limit = ready!(turns.poll_read_limit(context, |it| poll_readable(stream, it)));
+        let limit = ready!(reads.poll_read_limit(context, |it| poll_readable(stream, it)));
         let before = buffer.filled().len();
         let result = match limit {
             None => Pin::new(stream).poll_read(context, buffer),
@@ -258,7 +246,7 @@ impl Connection {
                 result
             }
         };
-        turns.record_read(buffer.filled().len() - before);
+        reads.record_read(buffer.filled().len() - before);
         result
     }
 
@@ -433,11 +421,6 @@ impl ConnectionInfo {
     #[must_use]
     pub fn id(&self) -> u64 {
         self.id
-    }
-
-    /// Counts an operation on a stream that was refused for lack of resources. The port counts refused calls itself.
-    pub(crate) fn record_refusal(&self) {
-        self.usage.record_refusal();
     }
 
     pub(crate) fn load(&self) -> &Arc<ConnectionLoad> {

@@ -139,7 +139,7 @@ impl ConnectionLimit {
             from,
             slot,
             timeouts,
-            turns: None,
+            reads: None,
         })
     }
 

@@ -7,11 +7,11 @@ use tokio::net::TcpStream;
 use tokio_util::either::Either;
 
 use super::{
-    Backpressure, Connection, ConnectionLimit, ConnectionTimeouts, Socket, backpressure::ReadTurns,
+    Backpressure, Connection, ConnectionLimit, ConnectionTimeouts, Socket, backpressure::ReadGate,
     open_connections::ConnectionSlot,
 };
 
-/// The time for a handshake. It takes milliseconds of computing, and a few round trips. At a late node, it also waits for its turns.
+/// The time for a handshake. It takes milliseconds of computing, and a few round trips. At a delayed node, it also waits for its reads.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection that was just accepted, and has its slot.
@@ -20,19 +20,19 @@ pub(super) struct NewConnection {
     pub(super) from: SocketAddr,
     pub(super) slot: ConnectionSlot,
     pub(super) timeouts: ConnectionTimeouts,
-    pub(super) turns: Option<ReadTurns>,
+    pub(super) reads: Option<ReadGate>,
 }
 
 impl NewConnection {
     pub(super) fn with_backpressure(mut self, port: Option<&Backpressure>) -> Self {
         let load = self.slot.usage().load();
-        self.turns = port.map(|port| ReadTurns::new(port.clone(), Arc::clone(load)));
+        self.reads = port.map(|port| ReadGate::new(port.clone(), Arc::clone(load)));
         self
     }
 
     pub(super) fn without_tls(self) -> Connection {
         let stream = Either::Left(self.stream);
-        Connection::new(stream, self.slot, self.timeouts, self.turns)
+        Connection::new(stream, self.slot, self.timeouts, self.reads)
     }
 
     /// Makes the handshake if the port has TLS. Then the timeouts of the connection begin. Returns `None` if the
@@ -47,7 +47,7 @@ impl NewConnection {
         };
         let closed = poll_fn(|context| self.slot.usage().poll_closed(context));
         let accepted = tokio::select! {
-            accepted = accept_in_turns(tls, self.stream.into_system(), self.turns.as_mut()) => accepted,
+            accepted = accept_gated(tls, self.stream.into_system(), self.reads.as_mut()) => accepted,
             () = closed => return None,
             () = tokio::time::sleep(HANDSHAKE_TIMEOUT) => return None,
         };
@@ -59,7 +59,7 @@ impl NewConnection {
                     self.slot.usage().protect();
                 }
                 let connection =
-                    Connection::new(Either::Right(stream), self.slot, self.timeouts, self.turns);
+                    Connection::new(Either::Right(stream), self.slot, self.timeouts, self.reads);
                 Some((connection, Some(caller)))
             }
             Err(error) => {
@@ -71,17 +71,17 @@ impl NewConnection {
 }
 
 /// A handshake has two steps of some hundred microseconds, and thousands of clients may connect at the same time.
-async fn accept_in_turns(
+async fn accept_gated(
     tls: &PortTls,
     stream: TcpStream,
-    mut turns: Option<&mut ReadTurns>,
+    mut reads: Option<&mut ReadGate>,
 ) -> Result<Option<(ServerStream, Caller)>, HandshakeError> {
-    // A client that sends nothing takes no turn. The handshake reports an error.
+    // A client that sends nothing takes no read. The handshake reports an error.
     let _ = stream.readable().await;
     let mut handshake = pin!(tls.accept(stream));
     poll_fn(|context| {
-        if let Some(turns) = &mut turns {
-            ready!(turns.poll_handshake_step(context));
+        if let Some(reads) = &mut reads {
+            ready!(reads.poll_handshake_step(context));
         }
         handshake.as_mut().poll(context)
     })

@@ -16,7 +16,7 @@ use http::{
     header::{CONTENT_LENGTH, CONTENT_TYPE},
 };
 use http_body::Body as _;
-use hyper::{Request, Response, StatusCode, body::Incoming};
+use hyper::{Request, Response, body::Incoming};
 use tonic::body::Body;
 
 use super::{
@@ -64,7 +64,7 @@ impl JsonService {
         // A request that is incomplete, or whose response is not read, must not keep a holder from connecting.
         stream.end_call();
         let (mut head, body) = request.into_parts();
-        let (is_head, is_refused) = (head.method == Method::HEAD, admission.is_err());
+        let is_head = head.method == Method::HEAD;
         let body = match admission {
             Ok(()) => self.read(body, &stream).await,
             Err(refusal) => Err(refusal),
@@ -74,9 +74,6 @@ impl JsonService {
         let call = stream.connection().json_call();
         let mut response = (self.call)(Request::from_parts(head, body)).await;
         drop(call);
-        if is_refused || response.status() == StatusCode::TOO_MANY_REQUESTS {
-            stream.connection().record_refusal();
-        }
         if is_head {
             // hyper omits the content only with HTTP/1.
             let length = std::mem::take(response.body_mut()).len();

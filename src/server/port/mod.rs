@@ -13,9 +13,9 @@
 //!
 //! HTTP/2 clients ([`serve`]) can make a node hold requests that never finish and responses that are never
 //! read. Every stream counts the bytes that it holds against a [`Budget`], and ends if it makes no
-//! progress. A connection with very many refused calls is read slowly ([`pace`]).
+//! progress.
 //!
-//! Clients can also send more than the node has CPU time for. The client port then reads them in turns ([`backpressure`]).
+//! Clients can also send more than the node has CPU time for. The client port then rations its reads ([`backpressure`]).
 //!
 //! The client port also has a [`json`] service. Its callers may use HTTP/1 ([`keep_alive`]), where a request counts as a stream.
 
@@ -31,7 +31,6 @@ mod http2;
 mod json;
 mod keep_alive;
 mod open_connections;
-mod pace;
 mod router;
 mod server;
 mod socket;

@@ -27,7 +27,7 @@ use std::{
 
 use futures_util::task::AtomicWaker;
 
-use super::{ConnectionLoad, pace::Refusals};
+use super::ConnectionLoad;
 use crate::clock;
 
 /// The maximum number of connections that one search compares, in about 50 us. If there are more, the next
@@ -62,7 +62,6 @@ pub(super) struct ConnectionUsage {
     calls: AtomicUsize,
     /// JSON requests that are complete, and have no response yet.
     json_calls: AtomicUsize,
-    refusals: Refusals,
     load: Arc<ConnectionLoad>,
     is_member: AtomicBool,
     has_handshake: AtomicBool,
@@ -81,7 +80,6 @@ impl ConnectionUsage {
             used_ns: AtomicU64::new(0),
             calls: AtomicUsize::new(0),
             json_calls: AtomicUsize::new(0),
-            refusals: Refusals::default(),
             load: Arc::default(),
             is_member: AtomicBool::new(false),
             has_handshake: AtomicBool::new(false),
@@ -136,18 +134,6 @@ impl ConnectionUsage {
 
     pub(super) fn has_json_calls(&self) -> bool {
         self.json_calls.load(Ordering::Relaxed) > 0
-    }
-
-    /// Counts a call that was refused for lack of resources. The connection of a member is never slowed down, because it
-    /// carries the calls of all callers.
-    pub(super) fn record_refusal(&self) {
-        if !self.is_member.load(Ordering::Relaxed) {
-            self.refusals.add();
-        }
-    }
-
-    pub(super) fn refusals(&self) -> &Refusals {
-        &self.refusals
     }
 
     pub(super) fn load(&self) -> &Arc<ConnectionLoad> {

@@ -7,7 +7,7 @@ use fencepost_tls::{Caller, PortTls};
 use hyper::{Request, Response, body::Incoming};
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use tonic::{Code, body::Body, service::Routes};
+use tonic::{body::Body, service::Routes};
 
 use super::{
     Backpressure, Budget, ConnectionBudget, ConnectionInfo, ConnectionLimit, Http2Settings,
@@ -178,7 +178,6 @@ impl Port {
         if let Some(json) = self.router.json().filter(|_| !is_grpc(&request)) {
             return Ok(Box::pin(json.answer(stream, connection_info, request, admission)).await);
         }
-        let is_refused = admission.is_err();
         let response = if let Err(refusal) = admission {
             refusal.into_status().into_http()
         } else {
@@ -189,9 +188,6 @@ impl Port {
             request.extensions_mut().insert(connection_info);
             self.router.call(request).await?
         };
-        if is_refused || is_exhausted(&response) {
-            stream.connection().record_refusal();
-        }
         Ok(response.map(|body| ResponseBody::new(body, stream)))
     }
 
@@ -202,10 +198,4 @@ impl Port {
             None => std::future::pending().await,
         }
     }
-}
-
-/// Whether a call has failed with `RESOURCE_EXHAUSTED`. Without a response message, the status is in the headers.
-fn is_exhausted(response: &Response<Body>) -> bool {
-    let status = response.headers().get("grpc-status");
-    status.is_some_and(|status| Code::from_bytes(status.as_bytes()) == Code::ResourceExhausted)
 }

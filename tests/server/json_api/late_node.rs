@@ -1,4 +1,4 @@
-//! A late node reads its callers in turns.
+//! A delayed node reads its callers in rotation.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ async fn connect_from(nodes: &Nodes, client: [u8; 4]) -> JsonConnection {
     connection
 }
 
-/// The node shares the thread of the test, so it is late if the test blocks. Tokens show the order of the calls.
+/// The node shares the thread of the test, so it is delayed if the test blocks. Tokens show the order of the calls.
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs several loopback addresses")]
 async fn a_caller_does_not_wait_for_all_connections_of_another_one() {
@@ -34,7 +34,7 @@ async fn a_caller_does_not_wait_for_all_connections_of_another_one() {
     connections.push(connect_from(&nodes, [127, 0, 0, 3]).await);
     let send_all = async {
         for (n, connection) in connections.iter_mut().enumerate() {
-            // Large requests, so that a few are more than the node reads without turns.
+            // Large requests, so that a few are more than the node reads at once.
             let body = json!({"resource": format!("r{n}")}).to_string() + &" ".repeat(3_500);
             connection.send(request("acquire", body)).await.unwrap();
         }

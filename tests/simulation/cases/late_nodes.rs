@@ -6,7 +6,7 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use super::{check, ms, patient, quiet};
-use crate::{faults::throttle, scenario::Scenario, script::Script};
+use crate::{control::Condition, faults::throttle, scenario::Scenario, script::Script};
 
 /// Runs `work` while each of these nodes runs for 25 ms of every 100.
 async fn while_late<T>(script: &Script, hosts: &[u8], work: impl Future<Output = T>) -> T {
@@ -15,6 +15,22 @@ async fn while_late<T>(script: &Script, hosts: &[u8], work: impl Future<Output =
         .map(|host| throttle(&script.control, *host, ms(75)));
     tokio::select! {
         _ = join_all(late) => unreachable!("it never ends"),
+        result = work => result,
+    }
+}
+
+/// Runs `work` while this node stops for 55 ms twice a second, as beside a noisy neighbour.
+async fn while_stalling<T>(script: &Script, host: u8, work: impl Future<Output = T>) -> T {
+    let stalls = async {
+        loop {
+            let paused = script.control.impose([Condition::Paused(host)]);
+            sleep(ms(55)).await;
+            drop(paused);
+            sleep(ms(445)).await;
+        }
+    };
+    tokio::select! {
+        never = stalls => never,
         result = work => result,
     }
 }
@@ -32,13 +48,13 @@ fn late_nodes_keep_their_leader_and_answer_a_burst() {
 }
 
 #[test]
-fn a_follower_forwards_few_calls_at_a_time_to_a_late_leader() {
+fn a_follower_forwards_few_calls_at_a_time_only_to_a_late_leader() {
     check(patient, |mut script| async move {
         let [leader, follower, other] = script.start().await;
         // Returns how many of 100 calls reach the log before the first is committed.
         let forwarded_at_once = async || {
-            // The leader needs two late ticks, and the follower a reply after them.
-            sleep(ms(300)).await;
+            // The leader needs several late ticks, and the follower a reply after them.
+            sleep(ms(1_200)).await;
             script.fill_log(follower, 1).await;
             let before = script.status(leader).await.last_log_index;
             let slow = script.slow_down(&[follower, other], ms(800));
@@ -51,6 +67,10 @@ fn a_follower_forwards_few_calls_at_a_time_to_a_late_leader() {
             join(count, script.fill_log(follower, 100)).await.0
         };
         assert_eq!(forwarded_at_once().await, 100);
+        for host in [leader, follower] {
+            let count = while_stalling(&script, host, forwarded_at_once()).await;
+            assert_eq!(count, 100, "with stalls of node {host}");
+        }
         let count = while_late(&script, &[leader], forwarded_at_once()).await;
         assert!((1..=32).contains(&count), "{count}");
     });

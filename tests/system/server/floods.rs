@@ -1,22 +1,16 @@
 //! Floods of calls take no capacity from other callers, or from new grants.
 
-use std::time::{Duration, Instant};
-
 use fencepost_proto::v1::{
     self, issuer_client::IssuerClient, withdraw_response::Outcome as Withdrawn,
 };
 use fencepost_testing::{
     size::short_or_full,
-    waiting::{TIMEOUT, eventually, wait_until},
+    waiting::{TIMEOUT, wait_until},
 };
-use futures_util::future::join_all;
 use tokio::{sync::watch, task::JoinSet};
-use tonic::{Code, transport::Channel};
+use tonic::transport::Channel;
 
-use crate::{
-    nodes::{Nodes, acquire, error_info, expect_granted, inspect, release, renew, value},
-    stream::{self, Stream, failure_info},
-};
+use crate::nodes::{Nodes, acquire, error_info, expect_granted, inspect, release, renew, value};
 
 const TTL: u64 = 60_000;
 
@@ -175,43 +169,6 @@ async fn only_the_client_that_overloads_the_leader_is_refused() {
             quiet.renew(v1::RenewRequest { items }).await.unwrap();
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_repeats_refused_calls_at_once_is_slowed_down() {
-    const ROUNDS: u64 = 30;
-    const CALLS: u64 = 100;
-    let mut nodes = Nodes::prepare(1);
-    nodes.set(0, "free-space-floor", "1TiB");
-    nodes.run(0).await.unwrap();
-    let issuer = nodes.issuer(0);
-    let refusal = async || {
-        let failure = issuer.clone().acquire(acquire("r", "a", TTL)).await.err();
-        failure.filter(|failure| failure.code() == Code::ResourceExhausted)
-    };
-    eventually("the disk counts as full", TIMEOUT, async || refusal().await).await;
-    let mut pipeline = Stream::open(nodes.issuer(0)).await;
-    let began = Instant::now();
-    let single_calls = async {
-        for _ in 0..ROUNDS {
-            let refusals = join_all((0..CALLS).map(|_| refusal())).await;
-            assert!(refusals.iter().all(Option::is_some));
-        }
-        began.elapsed()
-    };
-    let operations = async {
-        for _ in 0..ROUNDS {
-            (0..CALLS).for_each(|id| pipeline.send(id, stream::acquire("r", "a", TTL)));
-            for id in 0..CALLS {
-                let (code, ..) = failure_info(pipeline.answer(id).await);
-                assert_eq!(code, Code::ResourceExhausted);
-            }
-        }
-        began.elapsed()
-    };
-    // A connection gets a thousand refusals in a second, and some more at first.
-    let took: [Duration; 2] = tokio::join!(single_calls, operations).into();
-    assert!(took.iter().all(|took| took.as_secs() >= 2), "{took:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

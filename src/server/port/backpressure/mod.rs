@@ -1,13 +1,13 @@
-//! Reads less from clients while the node is late.
+//! Reads less from clients while the node is [delayed or late](crate::lateness).
 //!
 //! The runtime runs its tasks in the order in which they become ready. If a node read all that its clients send, heartbeats
 //! and renewals would wait behind thousands of calls and handshakes. So the surplus stays in the sockets, where it costs nothing.
 //!
-//! - All connections read freely from one *allowance* of bytes. When it is used up, a connection with data waits for a turn.
-//! - One task hands out turns, after it has let the tasks run that are ready. So Raft and the calls in progress go first.
-//!   It renews the allowance once no connection waits, unless the node is [late](crate::lateness).
-//! - Callers get turns in rotation, however many connections they have. All new TLS handshakes count as one caller ([`queue`]).
-//! - While the node is late, a connection gets no turn as long as many of its calls wait for their turn in the API ([`load`]).
+//! - All connections read freely from one *allowance* of bytes. When it is used up, a connection with data waits for a *read*.
+//! - One task hands out reads, after it has let the tasks run that are ready. So Raft and the calls in progress go first.
+//!   It renews the allowance once no connection waits, unless the node is delayed.
+//! - Callers get reads in rotation, however many connections they have. All new TLS handshakes count as one caller ([`queue`]).
+//! - While the node is late, a connection gets no read as long as many of its calls wait for their turn in the API ([`load`]).
 //!
 //! The peer port has no backpressure. A late leader asks its followers to forward fewer calls instead.
 
@@ -29,23 +29,23 @@ use std::{
 use tokio::sync::oneshot;
 
 use crate::{clock, lateness::Lateness};
-use queue::{Group, TurnQueue};
+use queue::{Group, ReadQueue};
 
 pub(crate) use load::ConnectionLoad;
 
-/// Some hundred calls. This much work can arrive before the node notices that it is late.
+/// Some hundred calls. This much work can arrive before the node notices its delay.
 const ALLOWANCE_BYTES: isize = 32 << 10;
 
-/// What a connection may read in its turn: about a dozen calls. With more, each of many connections would wait for seconds.
-const TURN_BYTES: usize = 1 << 10;
+/// The size of a read: about a dozen calls. With more, each of many connections would wait for seconds.
+const READ_BYTES: usize = 1 << 10;
 
-/// A step of a handshake counts as this many turns.
-const HANDSHAKE_STEP_TURNS: usize = 4;
+/// A step of a handshake counts as this many reads.
+const HANDSHAKE_STEP_READS: usize = 4;
 
-/// The turns that are handed out together if the node is on time, if it is late but has nothing else to do, and otherwise.
-const TURNS_ON_TIME: usize = 64;
-const TURNS_WHEN_IDLE: usize = 16;
-const TURNS_WHEN_BUSY: usize = 4;
+/// The reads that are handed out together if the node is on time, if it is delayed but has nothing else to do, and otherwise.
+const READS_ON_TIME: usize = 64;
+const READS_WHEN_IDLE: usize = 16;
+const READS_WHEN_BUSY: usize = 4;
 
 /// A yield that returns this soon has found little else to run.
 const IDLE_YIELD_MAX: Duration = Duration::from_micros(200);
@@ -62,8 +62,8 @@ struct Shared {
     lateness: Lateness,
     /// Negative if the last reads have exceeded it.
     allowance: AtomicIsize,
-    /// `Some` while the task runs that hands out turns.
-    queue: Mutex<Option<TurnQueue>>,
+    /// `Some` while the task runs that hands out reads.
+    queue: Mutex<Option<ReadQueue>>,
 }
 
 impl Backpressure {
@@ -79,35 +79,30 @@ impl Backpressure {
         self.0.allowance.load(Ordering::Relaxed) > 0
     }
 
-    fn is_late(&self) -> bool {
-        let (lateness, now) = (&self.0.lateness, clock::now());
-        lateness.is_late(now) || lateness.is_overdue(now)
-    }
-
-    fn request_turn(&self, group: Group) -> oneshot::Receiver<()> {
+    fn request_read(&self, group: Group) -> oneshot::Receiver<()> {
         let mut queue = self.lock();
         let is_first = queue.is_none();
-        let turn = queue.get_or_insert_default().push(group);
+        let read = queue.get_or_insert_default().push(group);
         drop(queue);
         if is_first {
-            tokio::spawn(self.clone().hand_out_turns());
+            tokio::spawn(self.clone().hand_out_reads());
         }
-        turn
+        read
     }
 
     /// Runs until no connection waits.
-    async fn hand_out_turns(self) {
+    async fn hand_out_reads(self) {
         loop {
             let is_idle = let_others_run().await;
-            let is_late = self.is_late();
-            let turns = match (is_late, is_idle) {
-                (false, _) => TURNS_ON_TIME,
-                (true, true) => TURNS_WHEN_IDLE,
-                (true, false) => TURNS_WHEN_BUSY,
+            let is_delayed = self.0.lateness.is_delayed(clock::now());
+            let reads = match (is_delayed, is_idle) {
+                (false, _) => READS_ON_TIME,
+                (true, true) => READS_WHEN_IDLE,
+                (true, false) => READS_WHEN_BUSY,
             };
             let mut queue = self.lock();
-            if !queue.as_mut().is_some_and(|queue| queue.start(turns)) {
-                if !is_late {
+            if !queue.as_mut().is_some_and(|queue| queue.start(reads)) {
+                if !is_delayed {
                     self.0.allowance.store(ALLOWANCE_BYTES, Ordering::Relaxed);
                 }
                 *queue = None;
@@ -116,7 +111,7 @@ impl Backpressure {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<TurnQueue>> {
+    fn lock(&self) -> MutexGuard<'_, Option<ReadQueue>> {
         // No code here panics halfway through a change.
         self.0.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -136,18 +131,18 @@ async fn let_others_run() -> bool {
 
 /// Decides when one connection is read.
 #[derive(Debug)]
-pub(super) struct ReadTurns {
+pub(super) struct ReadGate {
     port: Backpressure,
     load: Arc<ConnectionLoad>,
     handshake_group: Group,
     requested: Option<oneshot::Receiver<()>>,
-    /// What remains of the current turn.
+    /// What remains of the current read.
     bytes_left: usize,
 }
 
-impl ReadTurns {
+impl ReadGate {
     pub(super) fn new(port: Backpressure, load: Arc<ConnectionLoad>) -> Self {
-        ReadTurns {
+        ReadGate {
             port,
             load,
             handshake_group: Group::NewHandshakes,
@@ -157,24 +152,24 @@ impl ReadTurns {
     }
 
     /// Ready if the connection may be read, with the limit in bytes if there is one. Only a connection that has data
-    /// asks for a turn, because HTTP/2 also tries to read whenever it sends.
+    /// asks for a read, because HTTP/2 also tries to read whenever it sends.
     pub(super) fn poll_read_limit(
         &mut self,
         context: &mut Context<'_>,
         poll_data: impl FnOnce(&mut Context<'_>) -> Poll<()>,
     ) -> Poll<Option<usize>> {
-        if self.needs_turn() {
+        if self.needs_request() {
             ready!(poll_data(context));
-            if self.port.is_late() {
+            if self.port.0.lateness.is_late(clock::now()) {
                 ready!(self.load.poll_short_backlog(context));
             }
-            self.requested = Some(self.port.request_turn(Group::Caller(self.load.caller())));
+            self.requested = Some(self.port.request_read(Group::Caller(self.load.caller())));
         }
-        ready!(self.poll_turn(context));
+        ready!(self.poll_requested(context));
         Poll::Ready((self.bytes_left > 0).then_some(self.bytes_left))
     }
 
-    /// Counts what was read. A turn ends with its bytes, or when there is no more data.
+    /// Counts what was read. A read ends with its bytes, or when there is no more data.
     pub(super) fn record_read(&mut self, bytes: usize) {
         match (self.bytes_left, bytes) {
             (_, 0) => self.bytes_left = 0,
@@ -188,28 +183,24 @@ impl ReadTurns {
 
     /// Ready if a handshake may take its next step.
     pub(super) fn poll_handshake_step(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        if self.needs_turn() {
-            self.requested = Some(self.port.request_turn(self.handshake_group));
+        if self.needs_request() {
+            self.requested = Some(self.port.request_read(self.handshake_group));
         }
-        ready!(self.poll_turn(context));
+        ready!(self.poll_requested(context));
         self.handshake_group = Group::BegunHandshakes;
-        self.record_read(HANDSHAKE_STEP_TURNS * TURN_BYTES);
+        self.record_read(HANDSHAKE_STEP_READS * READ_BYTES);
         Poll::Ready(())
     }
 
-    pub(super) fn is_waiting(&self) -> bool {
-        self.requested.is_some()
-    }
-
-    fn needs_turn(&self) -> bool {
+    fn needs_request(&self) -> bool {
         self.bytes_left == 0 && self.requested.is_none() && !self.port.has_allowance()
     }
 
-    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        if let Some(turn) = &mut self.requested {
+    fn poll_requested(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if let Some(read) = &mut self.requested {
             // The queue drops no sender whose receiver is open.
-            let _ = ready!(Pin::new(turn).poll(context));
-            (self.requested, self.bytes_left) = (None, TURN_BYTES);
+            let _ = ready!(Pin::new(read).poll(context));
+            (self.requested, self.bytes_left) = (None, READ_BYTES);
         }
         Poll::Ready(())
     }

@@ -1,12 +1,12 @@
-//! The order in which connections get their turns.
+//! The order in which connections get their reads.
 
 use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 
 use tokio::sync::oneshot;
 
-use super::HANDSHAKE_STEP_TURNS;
+use super::HANDSHAKE_STEP_READS;
 
-/// Connections that share their turns.
+/// Connections that share their reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Group {
     /// The newest goes first, because its client is the least likely to have given up.
@@ -18,14 +18,14 @@ pub(super) enum Group {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct TurnQueue {
+pub(super) struct ReadQueue {
     /// Has only groups with requests.
     requests: BTreeMap<Group, VecDeque<oneshot::Sender<()>>>,
     /// The keys of `requests`, with the next one first.
     rotation: VecDeque<Group>,
 }
 
-impl TurnQueue {
+impl ReadQueue {
     /// Dropping the result withdraws the request.
     pub(super) fn push(&mut self, group: Group) -> oneshot::Receiver<()> {
         let requests = self.requests.entry(group).or_insert_with(|| {
@@ -41,7 +41,7 @@ impl TurnQueue {
         started
     }
 
-    /// Starts requests until they have used `count` turns. Returns whether requests remain.
+    /// Starts requests until they have used `count` reads. Returns whether requests remain.
     pub(super) fn start(&mut self, mut count: usize) -> bool {
         while count > 0
             && let Some(group) = self.rotation.pop_front()
@@ -53,7 +53,7 @@ impl TurnQueue {
             };
             if next.is_some_and(|start| start.send(()).is_ok()) {
                 count = count.saturating_sub(match group {
-                    Group::NewHandshakes | Group::BegunHandshakes => HANDSHAKE_STEP_TURNS,
+                    Group::NewHandshakes | Group::BegunHandshakes => HANDSHAKE_STEP_READS,
                     Group::Caller(_) => 1,
                 });
             }
@@ -71,13 +71,13 @@ impl TurnQueue {
 mod tests {
     use super::*;
 
-    /// Returns the positions of the requests in the order of their turns.
+    /// Returns the positions of the requests in the order of their reads.
     fn order(groups: &[Group]) -> Vec<usize> {
-        let mut queue = TurnQueue::default();
-        let mut turns: Vec<_> = groups.iter().map(|group| queue.push(*group)).collect();
+        let mut queue = ReadQueue::default();
+        let mut reads: Vec<_> = groups.iter().map(|group| queue.push(*group)).collect();
         let next = |_| {
             queue.start(1);
-            let started = turns.iter_mut().position(|turn| turn.try_recv().is_ok());
+            let started = reads.iter_mut().position(|read| read.try_recv().is_ok());
             started.unwrap()
         };
         groups.iter().map(next).collect()
@@ -96,12 +96,12 @@ mod tests {
     }
 
     #[test]
-    fn withdrawn_requests_take_neither_turns_nor_memory() {
-        let mut queue = TurnQueue::default();
+    fn withdrawn_requests_take_neither_reads_nor_memory() {
+        let mut queue = ReadQueue::default();
         (0..1_000).for_each(|_| drop(queue.push(Group::NewHandshakes)));
         assert_eq!(queue.requests[&Group::NewHandshakes].len(), 1);
-        let mut turn = queue.push(Group::Caller(1));
+        let mut read = queue.push(Group::Caller(1));
         assert!(!queue.start(1));
-        assert!(turn.try_recv().is_ok());
+        assert!(read.try_recv().is_ok());
     }
 }

@@ -59,7 +59,7 @@ impl Api {
         let connection = request.extensions().get::<ConnectionInfo>();
         // It is also cancelled when the node stops.
         let closing = connection.map_or(&self.draining, ConnectionInfo::closing);
-        let (closing, connection) = (closing.clone(), connection.cloned());
+        let closing = closing.clone();
         let (out, batches) = mpsc::unbounded_channel();
         // Programs that embed the services without `port` set no budget.
         let budget = request.extensions().get().cloned();
@@ -69,7 +69,7 @@ impl Api {
         let usage_of_task = Arc::clone(&usage);
         let serving = run(self.clone(), origin, requests, usage_of_task, out, closing);
         let task = tokio::spawn(serving);
-        PipelineResponses::new(batches, usage, connection, task)
+        PipelineResponses::new(batches, usage, task)
     }
 }
 

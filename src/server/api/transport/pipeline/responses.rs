@@ -8,16 +8,15 @@ use std::{
     vec,
 };
 
-use fencepost_proto::v1::{PipelineResponse, pipeline_response::Answer};
+use fencepost_proto::v1::PipelineResponse;
 use tokio::{
     sync::mpsc::UnboundedReceiver,
     task::{JoinError, JoinHandle},
 };
 use tokio_stream::Stream;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{Batch, OutgoingResponse, PipelineUsage};
-use crate::port::ConnectionInfo;
 
 /// The responses of one stream. Dropping them ends its task.
 #[derive(Debug)]
@@ -25,7 +24,6 @@ pub struct PipelineResponses {
     batches: UnboundedReceiver<Batch>,
     outgoing: vec::IntoIter<OutgoingResponse>,
     usage: Arc<PipelineUsage>,
-    connection: Option<ConnectionInfo>,
     task: JoinHandle<Result<(), Status>>,
     has_ended: bool,
 }
@@ -35,14 +33,12 @@ impl PipelineResponses {
     pub(super) fn new(
         batches: UnboundedReceiver<Batch>,
         usage: Arc<PipelineUsage>,
-        connection: Option<ConnectionInfo>,
         task: JoinHandle<Result<(), Status>>,
     ) -> Self {
         PipelineResponses {
             batches,
             outgoing: Vec::new().into_iter(),
             usage,
-            connection,
             task,
             has_ended: false,
         }
@@ -67,12 +63,6 @@ impl Stream for PipelineResponses {
                     bytes,
                 } = outgoing;
                 self.usage.release(cost, bytes);
-                if let Some(Answer::Failure(failure)) = &response.answer
-                    && Code::from_i32(failure.code) == Code::ResourceExhausted
-                    && let Some(connection) = &self.connection
-                {
-                    connection.record_refusal();
-                }
                 return Poll::Ready(Some(Ok(response)));
             }
             if self.has_ended {

@@ -1,0 +1,68 @@
+//! The rules that judge the ticks of the timer. They read no clock.
+
+use std::time::{Duration, Instant};
+
+/// The interval of the timer. The kernel stops a node with a CPU limit for a part of each 100 ms, and a tick must fall into it.
+pub(super) const TICK: Duration = Duration::from_millis(25);
+
+/// A tick is late after a longer delay.
+pub(super) const DELAY_MAX: Duration = Duration::from_millis(25);
+
+/// How long a late tick counts.
+pub(super) const PERIOD: Duration = Duration::from_secs(1);
+
+/// Late ticks make the node late from this sum on. A leader at its CPU limit has about twice as much.
+pub(super) const DELAYS_MIN: Duration = PERIOD.checked_div(4).unwrap();
+
+/// A node is short of CPU time if it was late in this many samples among the last [`SAMPLES`].
+const LATE_SAMPLES_MIN: u32 = 4;
+const SAMPLES: u32 = 10;
+
+/// When each recent late tick was due, and when it came.
+#[derive(Default)]
+pub(super) struct LateTicks(Vec<(Instant, Instant)>);
+
+impl LateTicks {
+    /// Returns the sum of the recent delays, if this tick is late and is not the only one.
+    pub(super) fn record(&mut self, due: Instant, now: Instant) -> Option<Duration> {
+        if now <= due + DELAY_MAX {
+            return None;
+        }
+        self.0.retain(|(_, came)| due < *came + PERIOD);
+        self.0.push((due, now));
+        // Only the part of a delay counts that lies within the last period.
+        let age = |moment| now.saturating_duration_since(moment).min(PERIOD);
+        let delays = self.0.iter().map(|&(due, came)| age(due) - age(came));
+        // A single long stall also happens on a healthy machine.
+        (self.0.len() > 1).then(|| delays.sum())
+    }
+}
+
+/// One bit for each sample, the newest in the lowest.
+#[derive(Default)]
+pub(super) struct LateSamples(u16);
+
+impl LateSamples {
+    /// Returns whether the node is short of CPU time.
+    pub(super) fn record(&mut self, is_late: bool) -> bool {
+        self.0 = ((self.0 << 1) | u16::from(is_late)) & ((1 << SAMPLES) - 1);
+        self.0.count_ones() >= LATE_SAMPLES_MIN
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shortage_needs_several_late_seconds_and_ends_by_itself() {
+        let mut samples = LateSamples::default();
+        let mut rare = (0..100).map(|second| samples.record(second % 10 < 3));
+        assert!(!rare.any(|is_short| is_short));
+        let mut samples = LateSamples::default();
+        let short: Vec<_> = (0..30)
+            .filter(|second| samples.record(*second < 5))
+            .collect();
+        assert_eq!(short, (3..=10).collect::<Vec<_>>());
+    }
+}
