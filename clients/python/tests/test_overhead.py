@@ -4,7 +4,6 @@ import asyncio
 import gc
 import getpass
 import inspect
-import math
 import os
 import threading
 import weakref
@@ -13,7 +12,7 @@ from concurrent.futures import Future
 from contextlib import closing
 from importlib import import_module
 from typing import Any
-from unittest.mock import DEFAULT, Mock
+from unittest.mock import Mock
 
 import pytest
 from fake_cluster import PATIENCE, FakeCluster, eventually, hang
@@ -211,43 +210,6 @@ def loop() -> Iterator[_loop.Loop]:
     with closing(_loop.Loop()) as loop:
         loop.call_later(PATIENCE, loop.stop)
         yield loop
-
-
-def test_only_timeouts_that_are_left_get_a_timer_and_none_is_early(
-    loop: _loop.Loop, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    timers, cancelled, began = spy(monkeypatch, loop, "call_at"), Mock(), loop.time()
-
-    def start() -> None:
-        _loop.Timeout(began + 0.01, cancelled).cancel()
-        _loop.Timeout(began + 0.04, loop.stop)
-        with_timer = _loop.Timeout(began + 0.03, cancelled)
-        _loop.Timeout(began + 0.02, with_timer.cancel)
-        _loop.Timeout(math.inf, cancelled)
-
-    loop.call_soon(start)
-    loop.run_forever()
-    assert 0.039 < loop.time() - began < PATIENCE / 2
-    assert timers.call_count == 4
-    cancelled.assert_not_called()
-
-
-def test_timeout_survives_a_memory_error(loop: _loop.Loop, monkeypatch: pytest.MonkeyPatch) -> None:
-    spy(monkeypatch, loop, "call_at").side_effect = [DEFAULT, MemoryError, DEFAULT]
-    first, second = Mock(), Mock(wraps=loop.stop)
-    loop.call_soon(_loop.Timeout, 0, first)
-    loop.call_soon(_loop.Timeout, 1, second)
-    with pytest.raises(MemoryError):
-        loop.run_forever()
-    loop.run_forever()
-    assert first.call_count == second.call_count == 1
-
-
-def test_loop_can_sleep_with_only_an_infinite_timeout(loop: _loop.Loop) -> None:
-    loop.call_soon(_loop.Timeout, math.inf, Mock())
-    wake_in_one_iteration(loop, [])
-    loop._write_to_self()
-    assert loop.select(None) == []
 
 
 @pytest.mark.parametrize("ended", [0, 1])

@@ -15,7 +15,6 @@ import asyncio
 from _thread import get_ident
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import partial
 from typing import Any
 
 import grpc
@@ -27,7 +26,7 @@ from ._channel import open_channel
 from ._credentials import Credentials
 from ._errors import FencepostError
 from ._fork import gate, never_finalized
-from ._loop import Timeout, complete
+from ._loop import complete
 from ._node import AttemptError, Code, Connection, Node
 from ._threads import Signal, is_client_call, require_real_threads, spawn
 from .v1.cluster_pb2_grpc import ClusterStub
@@ -115,10 +114,11 @@ class GrpcConnection(Connection):
         """Returns a call that has ended."""
         # gRPC adds a timeout to `time.time()`. If that is faked, only the timer ends the call.
         has_deadline = not _clock.is_wall_clock_faked()
-        done: asyncio.Future[None] = asyncio.Future()
+        loop = asyncio.get_running_loop()
+        done: asyncio.Future[None] = loop.create_future()
         call = await self._start(request, deadline if has_deadline else None, stays_open, done)
         try:
-            timer = Timeout(deadline, partial(_expire, done, has_deadline * _LATE_STEPS))
+            timer = loop.call_at(deadline, _expire, done, has_deadline * _LATE_STEPS)
             try:
                 await done
             finally:
@@ -203,10 +203,8 @@ class GrpcConnection(Connection):
 
         def wake(call: Any) -> None:
             self._open.discard(call)
-            try:  # noqa: SIM105 (`suppress` is slower)
+            with suppress(RuntimeError):  # A cancelled call can outlast the loop.
                 loop.call_soon_threadsafe(end, call)
-            except RuntimeError:  # A cancelled call can outlast the loop.
-                pass
             if not self._open and get_ident() != own_thread:
                 self._idle()
 

@@ -1,17 +1,12 @@
 """The event loop of the client's thread, and how it wakes up the tasks of other loops."""
 
 import asyncio
-import math
 from collections import defaultdict
-from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 from . import _clock
 from ._threads import Signal, log_error
-
-# As in asyncio. A lock refuses an infinite timeout.
-_SLEEP_SECONDS_MAX = 24 * 60 * 60
 
 
 class Loop(asyncio.BaseEventLoop):
@@ -33,9 +28,6 @@ class Loop(asyncio.BaseEventLoop):
         self._selector = self
         # The futures that `wake` has left for the end of this iteration.
         self._woken: list[asyncio.Future[None]] = []
-        # The timeouts that have no timer yet. None of them is due before `_first_timeout`.
-        self._timeouts: dict[Timeout, tuple[float, Callable[[], None]]] = {}
-        self._first_timeout = math.inf
         with suppress(NotImplementedError):
             self.call_soon_threadsafe(lambda: None)
         if not self._wakeup.wait(0):
@@ -48,25 +40,12 @@ class Loop(asyncio.BaseEventLoop):
     def select(self, timeout: float | None) -> list[object]:
         if self._woken:
             self._send_woken()
-        if self._timeouts:
-            rest = self._first_timeout - _clock.monotonic()
-            if rest <= 0:
-                self._start_timers()
-                return []
-            timeout = min(rest, _SLEEP_SECONDS_MAX if timeout is None else timeout)
         self._wakeup.wait(-1 if timeout is None else timeout)
         return []
 
     def close(self) -> None:
         super().close()
         self._send_woken()
-
-    def _start_timers(self) -> None:
-        # After a MemoryError, the next iteration starts the others.
-        for timeout, (when, callback) in self._timeouts.copy().items():
-            timeout._timer = self.call_at(when, callback)
-            del self._timeouts[timeout]
-        self._first_timeout = math.inf
 
     def _send_woken(self) -> None:
         # A finalizer may append meanwhile. After a MemoryError, the next iteration sends all again.
@@ -82,26 +61,6 @@ class Loop(asyncio.BaseEventLoop):
 
     def _write_to_self(self) -> None:
         self._wakeup.set()
-
-
-class Timeout:
-    """Like `call_at`, but cheaper if it is cancelled long before its time, as by a healthy call.
-
-    When the first timeout would be due, the loop starts timers for those that are left.
-    """
-
-    def __init__(self, when: float, callback: Callable[[], None]) -> None:
-        loop = asyncio.get_running_loop()
-        assert isinstance(loop, Loop)
-        self._loop = loop
-        self._timer: asyncio.TimerHandle | None = None
-        loop._first_timeout = min(loop._first_timeout, when)
-        loop._timeouts[self] = when, callback
-
-    def cancel(self) -> None:
-        self._loop._timeouts.pop(self, None)
-        if self._timer:
-            self._timer.cancel()
 
 
 async def await_either(first: asyncio.Future[Any], second: asyncio.Future[Any]) -> None:

@@ -6,13 +6,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from . import _clock
 from ._call import Calls
 from ._cleanup import Cleanup, CleanupJob
 from ._errors import FencepostError, with_effect
 from ._events import EventQueue
 from ._lease import Grant
-from ._loop import Timeout
 from ._promise import Promise
 from ._renewer import Renewer
 from ._slot_callers import SlotCallers
@@ -50,7 +48,7 @@ class Operation(ABC, Generic[T]):
         self._timeout = timeout  # replaces that of the client
         self._patience = timeout or math.inf
         self._working: asyncio.Task[Any] | None = None
-        self._timers: list[Timeout] = []
+        self._timers: list[asyncio.TimerHandle] = []
 
     @abstractmethod
     async def work(self, services: Services) -> None:
@@ -78,7 +76,7 @@ class Operation(ABC, Generic[T]):
         """Shortens the wait for the cleanup, now or later."""
         self._patience = min(self._patience, patience)
         if self._timers:
-            self._timers.append(Timeout(_clock.monotonic() + patience, self.finish))
+            self._timers.append(asyncio.get_running_loop().call_later(patience, self.finish))
 
     def finish(self, error: Exception | None = None) -> None:
         while self._timers:
@@ -117,9 +115,8 @@ class Operation(ABC, Generic[T]):
             if all(job.done.is_done() for job in jobs):
                 self.finish()
 
-        if not jobs:
-            self.finish()
-            return
-        self._timers.append(Timeout(_clock.monotonic() + limit, self.finish))
+        if jobs:
+            self._timers.append(asyncio.get_running_loop().call_later(limit, self.finish))
         for job in jobs:
             job.done.listen(check)
+        check()

@@ -172,11 +172,9 @@ class _Worker:
             raise
 
     def call(self, function: Callable[..., object], *arguments: object) -> None:
-        try:  # noqa: SIM105 (`suppress` is slower)
+        with suppress(RuntimeError):  # The loop is closed, and all operations have finished.
             # In the caller's context, tracers would add all later renewals to its span.
             self._loop.call_soon_threadsafe(function, *arguments, context=Context())
-        except RuntimeError:  # The loop is closed, and all operations have finished.
-            pass
 
     def start(self, operation: Operation[Any]) -> None:
         try:

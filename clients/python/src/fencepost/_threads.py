@@ -140,10 +140,8 @@ class Signal:
 
     def set(self) -> None:
         if self._lock.locked():
-            try:  # noqa: SIM105 (`suppress` is slower)
+            with suppress(RuntimeError):  # Another thread was first.
                 self._lock.release()
-            except RuntimeError:  # Another thread was first.
-                pass
 
     def wait(self, timeout: float = -1) -> bool:
         """Returns whether the signal was set, and clears it."""
