@@ -1,5 +1,5 @@
 // Flood keeps very many calls open, and repeats each one as soon as it fails. No client library does that.
-// It prints the locks that it has acquired and released per second.
+// It prints the locks that it has acquired and released per second, and with -lease also 1 if that lease was lost, or else 0.
 //
 // It builds within the module of the Go client, and reads the same environment variables.
 package main
@@ -32,8 +32,9 @@ var (
 	useJSON     = flag.Bool("json", false, "use the JSON API, with a connection for each call")
 	timeout     = flag.Duration("timeout", 10*time.Second, "deadline of each call")
 	duration    = flag.Duration("duration", 20*time.Second, "how long to run")
+	lease       = flag.Duration("lease", 0, "also keep a lease with this TTL, on the first connection")
 
-	released atomic.Int64
+	released, lost atomic.Int64
 )
 
 // Each worker acquires its own resource, releases it, and starts again.
@@ -58,6 +59,25 @@ func singleCalls(issuer pb.IssuerClient, worker uint64) {
 		}
 		cancel()
 	}
+}
+
+// keepLease takes a lock, and renews it in the background after each third of its TTL. As in the libraries, the TTL counts
+// from when the last successful call was sent.
+func keepLease(issuer pb.IssuerClient) {
+	request := &pb.AcquireRequest{Resource: "busy/job", Holder: "job", TtlMs: uint64(lease.Milliseconds())}
+	began := time.Now()
+	token := must(issuer.Acquire(context.Background(), request)).GetGranted().GetToken().GetValue()
+	renewal := &pb.RenewRequest{Items: []*pb.RenewItem{{Resource: request.Resource, Holder: request.Holder, Token: token}}}
+	expiry := time.AfterFunc(time.Until(began.Add(*lease)), func() { lost.Store(1) })
+	go func() {
+		for range time.Tick(*lease / 3) {
+			sent := time.Now()
+			response, err := issuer.Renew(context.Background(), renewal)
+			if err == nil && response.GetOutcomes()[0].GetRenewed() != nil {
+				expiry.Reset(time.Until(sent.Add(*lease)))
+			}
+		}
+	}()
 }
 
 // pipeline runs the workers first to first+workers-1 on one stream, until it breaks.
@@ -114,8 +134,9 @@ func jsonCalls(config *tls.Config, endpoint string, worker int) {
 		}
 		return body
 	}
+	process := os.Getpid() // The locks of an earlier flood may still be held.
 	for round := 0; ; round++ {
-		lease := post("/v1/acquire", fmt.Appendf(nil, `{"resource": "busy/%d/%d"}`, worker, round))
+		lease := post("/v1/acquire", fmt.Appendf(nil, `{"resource": "busy/%d/%d/%d"}`, process, worker, round))
 		if lease != nil && post("/v1/release", lease) != nil {
 			released.Add(1)
 		}
@@ -128,6 +149,9 @@ func grpcCalls(config *tls.Config, endpoints []string) {
 	for n := range *connections {
 		connection := must(grpc.NewClient(endpoints[n%len(endpoints)], grpc.WithTransportCredentials(credentials.NewTLS(config))))
 		issuer, first := pb.NewIssuerClient(connection), uint64(n)*workers
+		if n == 0 && *lease > 0 {
+			keepLease(issuer)
+		}
 		if *streams {
 			go func() {
 				for {
@@ -167,4 +191,7 @@ func main() {
 	}
 	time.Sleep(*duration)
 	fmt.Printf("%.0f\n", float64(released.Load())/duration.Seconds())
+	if *lease > 0 {
+		fmt.Println(lost.Load())
+	}
 }
