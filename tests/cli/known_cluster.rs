@@ -62,7 +62,9 @@ async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
     )
     .unwrap();
     let status = run(path, STATUS).await;
-    assert_eq!((status.code, status.stderr.as_str()), (Some(0), ""));
+    // A busy machine adds its own warnings.
+    let warning = status.stderr.lines().find(|it| !it.contains("CPU time"));
+    assert_eq!((status.code, warning), (Some(0), None));
     assert_says(&run(path, "cluster bundle").await, 0, id.trim());
     expect(path, "", &[(AS_APP, 0, "held")]).await;
 

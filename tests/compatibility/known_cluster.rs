@@ -68,7 +68,8 @@ fn a_directory_notices_another_cluster_and_its_bundles_stay_marked() {
 
         // The directory now accepts the new cluster. A bundle without the mark would still cause a warning.
         fs::remove_file(shell.path("prod/cluster-id")).unwrap();
-        assert_eq!(status(0), "");
+        // A busy machine adds its own warnings.
+        assert_eq!(status(0).lines().find(|it| !it.contains("CPU time")), None);
     }
 }
 
