@@ -253,7 +253,7 @@ impl Nemesis {
             let (control, offset) = (&self.control, self.rng.millis(0, 100));
             async move {
                 sleep(offset).await;
-                throttle(control, host, pause).await
+                throttle(control, host, pause, QUOTA_PERIOD).await
             }
         });
         let _ = timeout(time, join_all(late)).await;
@@ -396,14 +396,21 @@ impl Nemesis {
     }
 }
 
-/// Pauses a node for this part of each period of the kernel's CPU limits.
-pub(crate) async fn throttle(control: &Arc<Control>, host: Host, pause: Duration) -> Infallible {
-    const PERIOD: Duration = Duration::from_millis(100);
+/// The period of the kernel's CPU limits.
+pub(crate) const QUOTA_PERIOD: Duration = Duration::from_millis(100);
+
+/// Pauses a node for a part of each period.
+pub(crate) async fn throttle(
+    control: &Arc<Control>,
+    host: Host,
+    pause: Duration,
+    period: Duration,
+) -> Infallible {
     loop {
         let paused = control.impose([Condition::Paused(host)]);
         sleep(pause).await;
         drop(paused);
-        sleep(PERIOD - pause).await;
+        sleep(period - pause).await;
     }
 }
 

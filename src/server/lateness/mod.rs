@@ -71,19 +71,20 @@ impl Lateness {
     pub(crate) async fn measure(self, pauses: Counter) -> Infallible {
         let suspensions = Suspensions::start();
         let (mut ticks, mut samples) = (LateTicks::default(), LateSamples::default());
+        let mut gaps = clock::GapDetector::new(clock::now(), GAP_MAX);
         let mut next_warning = clock::now();
         loop {
             let (start, total_before) = (clock::now(), self.total());
             let mut now = start;
             while now < start + PERIOD {
-                let before = clock::now();
-                self.expect_tick(before + TICK);
+                let due = clock::now() + TICK;
+                self.expect_tick(due);
                 tokio::time::sleep(TICK).await;
                 now = clock::now();
-                self.record_tick(&mut ticks, before + TICK, now);
-                if now > before + GAP_MAX {
+                self.record_tick(&mut ticks, due, now);
+                if let Some(gap) = gaps.tick(now) {
                     pauses.inc();
-                    warn_of_pause(now - before, suspensions.has_resumed(before, now));
+                    warn_of_pause(gap, suspensions.has_resumed(now - gap, now));
                 }
             }
             let is_late = self.is_late(now) && !suspensions.has_resumed(start, now);
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tick_is_delayed_before_its_task_runs() {
+    fn a_node_is_delayed_while_its_tick_is_overdue() {
         let (lateness, due) = (Lateness::new(), clock::now());
         assert!(!lateness.is_delayed(due + PERIOD), "no timer runs");
         lateness.expect_tick(due);

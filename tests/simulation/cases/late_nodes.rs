@@ -6,13 +6,17 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use super::{check, ms, patient, quiet};
-use crate::{control::Condition, faults::throttle, scenario::Scenario, script::Script};
+use crate::{
+    faults::{QUOTA_PERIOD, throttle},
+    scenario::Scenario,
+    script::Script,
+};
 
 /// Runs `work` while each of these nodes runs for 25 ms of every 100.
 async fn while_late<T>(script: &Script, hosts: &[u8], work: impl Future<Output = T>) -> T {
     let late = hosts
         .iter()
-        .map(|host| throttle(&script.control, *host, ms(75)));
+        .map(|host| throttle(&script.control, *host, ms(75), QUOTA_PERIOD));
     tokio::select! {
         _ = join_all(late) => unreachable!("it never ends"),
         result = work => result,
@@ -21,16 +25,8 @@ async fn while_late<T>(script: &Script, hosts: &[u8], work: impl Future<Output =
 
 /// Runs `work` while this node stops for 55 ms twice a second, as beside a noisy neighbour.
 async fn while_stalling<T>(script: &Script, host: u8, work: impl Future<Output = T>) -> T {
-    let stalls = async {
-        loop {
-            let paused = script.control.impose([Condition::Paused(host)]);
-            sleep(ms(55)).await;
-            drop(paused);
-            sleep(ms(445)).await;
-        }
-    };
     tokio::select! {
-        never = stalls => never,
+        never = throttle(&script.control, host, ms(55), ms(500)) => match never {},
         result = work => result,
     }
 }
