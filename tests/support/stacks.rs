@@ -25,6 +25,13 @@
 //! | `read` | loads account 1 in the usual way, through the session's cache, and responds with `ok BALANCE` |
 //! | `write BALANCE ID` | changes and saves the account that it has read last, without a flush, and inserts an entry |
 //! | `repeat COUNT [FENCES]` | runs transactions that read the account and add 1: `begin`, or `fenced` with tokens that rise by 1 |
+//! | `hold SIDE NAME TTL_MS WAIT_MS` | outside a block, holds the `shared` or `exclusive` side of a lock at `FENCEPOST_ENDPOINTS`, and responds with `ok TOKEN` |
+//! | `release` | ends that hold, and responds with `ok`, also if the lock was lost |
+//! | `execute SQL` | inside a block, runs a statement. Only the stacks `sql`, `jdbc`, `django` and `knex` need this command and the next. |
+//! | `query SQL` | inside a block, responds with `ok` and a field for the first column of each row, an integer |
+//!
+//! During a hold, `FENCES` can also be the one field `held`. The guard then gets the value that the library returned.
+//! The program ignores a loss of the lock and runs further commands, so that only the database can stop it.
 //!
 //! A command that opens a block responds from inside it, and runs the following commands there. The response is `ok`, or
 //! `error KIND MESSAGE`. So the application swallows each error, and stays in the enclosing block. `read` and `write`
@@ -34,8 +41,9 @@
 //! |---|---|
 //! | `stale` | `MESSAGE` is that of the error, with both tokens |
 //! | `foreign`, `snapshot`, `missing`, `usage`, `invalid` | a foreign token, an old snapshot, a missing table, wrong use, an invalid argument |
+//! | `lost` | the library reports that the hold has lost its lock |
 //! | `unsupported` | for `savepoint`: the stack has no nested transactions |
-//! | `other` | any error of the stack or the database |
+//! | `other` | any other error of the hold, the stack or the database |
 //!
 //! Further fields after `ready` admit a limit of the stack, which its README must state:
 //!
@@ -48,7 +56,7 @@
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
-    process::Stdio,
+    process::{Command, Stdio},
     thread,
 };
 
@@ -62,6 +70,15 @@ use crate::{binary::client_program, process::Process, running::PATIENCE};
 pub struct Stack {
     pub language: &'static str,
     pub name: &'static str,
+}
+
+impl Stack {
+    /// The command that starts its application.
+    pub fn program(self) -> Command {
+        let mut command = client_program(self.language, &format!("stack-{}", self.name));
+        command.env("REPLICA_URL", "");
+        command
+    }
 }
 
 macro_rules! stacks {
@@ -124,27 +141,43 @@ impl Application {
 
     /// Also sets `REPLICA_URL`. Django then routes its reads there, and the other stacks ignore it.
     pub async fn start_with_replica(stack: Stack, url: &str, replica_url: Option<&str>) -> Self {
-        let mut command = client_program(stack.language, &format!("stack-{}", stack.name));
-        command.env("DATABASE_URL", url);
+        let mut command = stack.program();
         command.env("REPLICA_URL", replica_url.unwrap_or_default());
+        Self::spawn(command, url).await
+    }
+
+    /// Starts a program that can hold locks at these endpoints.
+    pub async fn start_with_cluster(mut program: Command, url: &str, endpoints: &str) -> Self {
+        program.env("FENCEPOST_ENDPOINTS", endpoints);
+        Self::spawn(program, url).await
+    }
+
+    async fn spawn(mut command: Command, url: &str) -> Self {
+        command.env("DATABASE_URL", url);
         let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
         let output = BufReader::new(process.child.stdout.take().unwrap());
         let (sender, lines) = mpsc::unbounded_channel();
         thread::spawn(move || {
-            let mut lines = output.lines().map_while(Result::ok);
+            let lines = output.lines().map_while(Result::ok);
+            // Rust's program is a test binary, whose harness prints first.
+            let mut lines = lines.skip_while(|line| line.is_empty() || line == "running 1 test");
             lines.try_for_each(|line| sender.send(line))
         });
         let mut application = Self {
             process,
             lines,
             limits: Vec::new(),
-            dialogue: vec![format!("{stack:?} on {url}")],
+            dialogue: vec![format!("{:?} on {url}", command.get_program())],
         };
         let greeting = application.line().await;
         let mut fields = greeting.split('\t');
         assert_eq!(fields.next(), Some("ready"));
         application.limits = fields.map(str::to_owned).collect();
         application
+    }
+
+    pub fn process(&self) -> &Process {
+        &self.process
     }
 
     /// Whether the program has admitted this limit.
@@ -159,13 +192,13 @@ impl Application {
         input.write_all(format!("{command}\n").as_bytes()).unwrap();
     }
 
-    /// Returns the field after `ok`, if there is one. It can be cancelled.
+    /// Returns the fields after `ok`, with the tabs between them. It can be cancelled.
     pub async fn response(&mut self) -> Result<String, Failure> {
         let line = self.line().await;
         let mut fields = line.splitn(3, '\t');
         let mut field = || fields.next().unwrap_or_default().to_owned();
         match &*field() {
-            "ok" => Ok(field()),
+            "ok" => Ok(line.strip_prefix("ok\t").unwrap_or_default().to_owned()),
             "error" => Err(Failure {
                 kind: field(),
                 message: field(),

@@ -127,9 +127,9 @@ impl Database {
         self.apply(&["--no-triggers"]).await;
     }
 
-    /// From now on, the database accepts a write to either table only under the lock `accounts/1`.
-    pub(super) async fn require_fence(&self) {
-        for (table, resource) in [("accounts", "accounts/{id}"), ("entries", "accounts/1")] {
+    /// From now on, the database accepts a write to each table only under its resource, which can be a template.
+    pub(super) async fn require_fence(&self, accounts: &str, entries: &str) {
+        for (table, resource) in [("accounts", accounts), ("entries", entries)] {
             self.apply(&["--require-fence", table, "--resource", resource])
                 .await;
         }

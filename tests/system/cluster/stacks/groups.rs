@@ -22,7 +22,7 @@ pub(super) fn numbered(prefix: &str, count: u64, token: u64) -> Vec<Sequencer> {
     (0..count).map(|n| fence(&name(n), token)).collect()
 }
 
-fn issued_by(issuer: &str, fence: Sequencer) -> Sequencer {
+pub(super) fn issued_by(issuer: &str, fence: Sequencer) -> Sequencer {
     let issuer = issuer.parse().unwrap();
     Sequencer { issuer, ..fence }
 }
@@ -36,7 +36,7 @@ fn openings(group: &[Sequencer]) -> [Vec<String>; 2] {
 }
 
 /// Commits a write, and checks that exactly the marks of the group have become its tokens.
-async fn commits(
+pub(super) async fn commits(
     app: &mut Application,
     database: &Database,
     opening: &[String],
@@ -226,7 +226,16 @@ pub(super) async fn with_a_required_fence(app: &mut Application, database: &Data
     for opening in openings(&group) {
         commits(app, database, &opening, &group).await;
     }
-    app.all(&[&with_group("fenced", &others)]).await;
+    lacks_the_required_fence(app, database, &with_group("fenced", &others)).await;
+}
+
+/// Checks that the database refuses the writes of the block that this command opens.
+pub(super) async fn lacks_the_required_fence(
+    app: &mut Application,
+    database: &Database,
+    opening: &str,
+) {
+    app.all(&[opening]).await;
     let write = Write::new(app.read().await + 1);
     let (written, ended) = (app.run(&write.command).await, app.run("end").await);
     let message = written.and(ended).unwrap_err().message;

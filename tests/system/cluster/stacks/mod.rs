@@ -9,10 +9,12 @@ mod contention;
 mod database;
 mod ended;
 mod groups;
+mod holds;
 mod pauses;
 mod refusals;
 mod round_trips;
 mod scenario;
+mod shared_locks;
 mod topologies;
 
 use fencepost_testing::stacks::Stack;

@@ -4,20 +4,28 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use fencepost::sequencer::Sequencer;
 use fencepost_guards::enforcement::Dialect;
-use fencepost_testing::stacks::{Application, Stack, with_fences};
+use fencepost_testing::{
+    nodes::Cluster,
+    stacks::{Application, Stack, with_fences},
+};
 
 use crate::languages::reserve_core;
 
-use super::{blocks, contention, database::Database, ended, groups, pauses, refusals, round_trips};
+use super::{
+    blocks, contention, database::Database, ended, groups, holds, pauses, refusals, round_trips,
+};
 
 pub(super) async fn run(stack: Stack, database: Database) {
+    let mut cluster = Cluster::new(1).await;
     let _core = reserve_core().await;
+    cluster.start_all();
+    let endpoints = cluster.endpoints();
     let database = &database;
     let proxied = database.proxy();
     let second_url = proxied.as_ref().map_or(&database.url, |(_, url)| url);
     let (mut first, second) = tokio::join!(
-        Application::start(stack, &database.url),
-        Application::start(stack, second_url)
+        Application::start_with_cluster(stack.program(), &database.url, &endpoints),
+        Application::start_with_cluster(stack.program(), second_url, &endpoints)
     );
     let app = &mut first;
     refusals::missing_table(app, database).await;
@@ -46,6 +54,10 @@ pub(super) async fn run(stack: Stack, database: Database) {
     refusals::late_holder(app, database, "late with triggers").await;
     refusals::issuers(app, database, "foreign with triggers").await;
     groups::refused(app, database, "refused with triggers").await;
+    cluster.wait_until_ready().await;
+    let observer = holds::Observer::new(&cluster);
+    holds::both_sides(app, database, &observer).await;
+    holds::overtaken(app, database, &observer).await;
     // SQLite has one lock for all marks, and no server.
     if let Some((proxy, _)) = &proxied {
         pauses::order_of_marks(app, database).await;
@@ -55,9 +67,10 @@ pub(super) async fn run(stack: Stack, database: Database) {
         round_trips::count(behind_proxy, proxy, database, stack).await;
     }
     if matches!(database.dialect, Dialect::Postgres | Dialect::MySql) {
-        database.require_fence().await;
+        database.require_fence("accounts/{id}", "accounts/1").await;
         groups::with_a_required_fence(app, database).await;
         refusals::without_the_right_fence(app, database).await;
+        holds::with_a_required_fence(app, database, &observer).await;
     }
 }
 
