@@ -3,6 +3,7 @@
 
 use std::{collections::HashMap, sync::Mutex};
 
+use bytes::{BufMut as _, BytesMut};
 use fencepost_proto::v1::{InspectRequest, ListRequest, WatchRequest, watch_request::What};
 use prost::Message;
 use tokio::sync::watch;
@@ -17,6 +18,7 @@ type Key = (String, String);
 pub struct ProxiedCalls {
     seen: Mutex<HashMap<Key, Vec<ProxiedCall>>>,
     faults: watch::Sender<HashMap<Key, CallFault>>,
+    page_sizes: Mutex<HashMap<Key, u32>>,
 }
 
 #[derive(Clone)]
@@ -68,6 +70,20 @@ impl ProxiedCalls {
         self.faults.send_modify(HashMap::clear);
     }
 
+    /// Like [`Self::heal`], for one fault.
+    pub fn heal_only(&self, method: &str, resource: &str) {
+        let key = (method.to_owned(), resource.to_owned());
+        self.faults.send_modify(|faults| {
+            faults.remove(&key);
+        });
+    }
+
+    /// Replaces the page size in each later List of `prefix`.
+    pub fn set_page_size(&self, prefix: &str, size: u32) {
+        let key = ("List".to_owned(), prefix.to_owned());
+        self.page_sizes.lock().unwrap().insert(key, size);
+    }
+
     pub(crate) fn begin(&self, method: &str, request: &[u8]) -> OpenCall<'_> {
         let resource = resource_of(method, request).unwrap_or_default();
         let key = (method.to_owned(), resource);
@@ -108,6 +124,17 @@ pub(crate) struct OpenCall<'a> {
 }
 
 impl OpenCall<'_> {
+    /// Applies [`ProxiedCalls::set_page_size`]. The message begins with gRPC's flag for compression and its length.
+    pub(crate) fn rewrite(&self, message: &mut BytesMut) {
+        if let Some(&size) = self.calls.page_sizes.lock().unwrap().get(&self.key) {
+            let mut request = ListRequest::decode(&message[5..]).unwrap();
+            request.page_size = size;
+            message.truncate(1);
+            message.put_u32(u32::try_from(request.encoded_len()).unwrap());
+            message.extend_from_slice(&request.encode_to_vec());
+        }
+    }
+
     /// Waits while the test holds this direction back.
     pub(crate) async fn may_pass(&self, direction: Direction) {
         self.wait_for_fault(|fault| match fault {

@@ -263,6 +263,7 @@ impl Shared {
         let call = self
             .calls
             .begin(method, message.get(5..).unwrap_or_default());
+        call.rewrite(&mut message);
         tokio::select! {
             biased;
             status = call.failure() => return reply.end(status),
