@@ -34,6 +34,16 @@ pub(super) fn token(event: &Value) -> u64 {
     token.unwrap_or_else(|| panic!("the token is not a decimal string: {event}"))
 }
 
+/// Requires an error for a field whose name begins with `field`. Languages add units or plurals, and join words in
+/// their own way.
+pub(super) fn assert_invalid(error: &Value, field: &str) {
+    assert_eq!(error["kind"], "invalid", "{error}");
+    let named = error["field"].as_str().unwrap_or_default();
+    let letters = |name: &str| name.to_lowercase().replace(['_', ' '], "");
+    let matches = letters(named).starts_with(&letters(field));
+    assert!(matches, "expected {field}: {error}");
+}
+
 fn reason_of_refusal(event: &Value) -> Value {
     assert_eq!(event["event"], "refused", "{event}");
     assert_eq!(event["temporary"], false, "{event}");
@@ -156,14 +166,8 @@ impl Driver {
         error
     }
 
-    /// Requires an error for a field whose name begins with `field`. Languages add units or plurals, and join
-    /// words in their own way.
     pub(super) async fn expect_invalid(&self, id: &str, field: &str) {
-        let error = self.expect_error(id, "invalid").await;
-        let named = error["field"].as_str().unwrap_or_default();
-        let letters = |name: &str| name.to_lowercase().replace(['_', ' '], "");
-        let matches = letters(named).starts_with(&letters(field));
-        assert!(matches, "expected {field}: {error}");
+        assert_invalid(&self.expect_error(id, "invalid").await, field);
     }
 
     /// Returns the ticket, or else the event that reports the error.

@@ -46,7 +46,7 @@ impl Driver {
     }
 }
 
-fn duration(event: &Value) -> Duration {
+pub(super) fn duration(event: &Value) -> Duration {
     Duration::from_millis(event["duration_ms"].as_u64().unwrap())
 }
 

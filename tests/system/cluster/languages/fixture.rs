@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::LazyLock, time::Duration};
 
 use fencepost_proto::v1::{
-    AcquireRequest, Grant, InspectResponse, ReleaseRequest, RevokeRequest,
-    acquire_response::Outcome,
+    AcquireRequest, Grant, InspectResponse, ListRequest, ReleaseRequest, RevokeRequest,
+    acquire_response::Outcome, issuer_client::IssuerClient,
 };
 use fencepost_testing::{
     history::{
@@ -179,6 +179,8 @@ pub(super) trait Backend: Sized {
     const ISSUER: &str;
 
     async fn inspect(fixture: &Fixture<Self>, resource: &str) -> InspectResponse;
+    /// The live grants of `resources`, which all begin with `prefix`.
+    async fn grants(fixture: &Fixture<Self>, prefix: &str, resources: &[String]) -> Vec<Grant>;
     async fn occupy(fixture: &Fixture<Self>, resource: &str) -> u64;
     async fn vacate(fixture: &Fixture<Self>, resource: &str);
     async fn revoke(fixture: &Fixture<Self>, resource: &str);
@@ -196,6 +198,24 @@ impl Backend for Cluster {
         fixture
             .call(&format!("{resource} is inspected"), inspect)
             .await
+    }
+
+    async fn grants(fixture: &Fixture, prefix: &str, resources: &[String]) -> Vec<Grant> {
+        let request = ListRequest {
+            prefix: prefix.into(),
+            page_size: 1_000,
+            ..ListRequest::default()
+        };
+        let list = async |node: &NodeClient| {
+            let address = format!("http://{}", node.address);
+            let mut issuer = IssuerClient::connect(address).await.ok()?;
+            issuer.list(request.clone()).await.ok()
+        };
+        let mut page = fixture.call("a list", list).await.into_inner();
+        assert!(page.next_page_token.is_empty(), "{prefix} has more grants");
+        page.grants
+            .retain(|grant| resources.contains(&grant.resource));
+        page.grants
     }
 
     async fn occupy(fixture: &Fixture, resource: &str) -> u64 {

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use fencepost_proto::v1::{Grant, InspectResponse, Token};
 use fencepost_testing::{fake::unused_address, history::audit::AuditEvent};
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::{
@@ -12,20 +13,24 @@ use super::{
     fixture::{Backend, Fixture},
     following,
     language::{Language, start_warm},
-    loss, scheduled, several, slots, tickets, time_to_stop, timeouts,
+    loss, scheduled, several, shared, slots, tickets, time_to_stop, timeouts,
     trials::meets_deadline,
 };
 
 /// The tokens of a real cluster start at the clock, in microseconds. This is the year 2023.
 const REAL_TOKEN_MIN: u64 = 1_700_000_000_000_000;
 
-pub(super) async fn in_memory(language: Language) {
+async fn start(language: Language) -> Fixture<Memory> {
     let mut command = language.command(&unused_address());
-    let fixture = &Fixture {
+    Fixture {
         driver: start_warm(command.arg("--memory")).await,
         cluster: Memory,
         failed: BTreeSet::new(),
-    };
+    }
+}
+
+pub(super) async fn in_memory(language: Language) {
+    let fixture = &start(language).await;
     a_revocation_is_a_loss_immediately(fixture).await;
     loss::the_release_reports_an_eviction(fixture).await;
     time_to_stop::without_a_network(fixture).await;
@@ -38,6 +43,10 @@ pub(super) async fn in_memory(language: Language) {
     tickets::without_a_network(fixture).await;
     following::each_change_is_reported(fixture).await;
     basics::closing_withdraws_and_releases(fixture).await;
+}
+
+pub(super) async fn shared_locks_in_memory(language: Language) {
+    shared::without_a_network(&start(language).await).await;
 }
 
 pub(super) async fn outage_in_memory(language: Language) {
@@ -109,6 +118,11 @@ impl Backend for Memory {
             queue: state["waiters"].as_u64().unwrap().try_into().unwrap(),
             ..InspectResponse::default()
         }
+    }
+
+    async fn grants(fixture: &Fixture<Self>, _: &str, resources: &[String]) -> Vec<Grant> {
+        let states = join_all(resources.iter().map(|resource| fixture.inspect(resource))).await;
+        states.into_iter().filter_map(|state| state.grant).collect()
     }
 
     async fn occupy(fixture: &Fixture<Self>, resource: &str) -> u64 {

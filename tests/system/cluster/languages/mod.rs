@@ -51,6 +51,7 @@ mod security;
 mod settings;
 mod several;
 mod several_calls;
+mod shared;
 mod slot_calls;
 mod slot_marks;
 mod slots;
@@ -89,6 +90,7 @@ macro_rules! long_cases {
             network::bad_network, outage::all_nodes_down, security::tls_and_access,
             several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores,
             several_calls::calls_for_several, slot_calls::calls_for_slots,
+            shared::shared_locks, shared::calls_for_shared_locks,
             events::events, scheduled::scheduled_jobs, throttling::throttling,
             tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
             members::unused_members, members::member_with_a_wrong_certificate,
@@ -104,7 +106,8 @@ macro_rules! package_cases {
         long_cases! { $language }
         cases! {
             $language,
-            basics::basics, memory::in_memory, memory::outage_in_memory, programs::example, programs::service
+            basics::basics, memory::in_memory, memory::outage_in_memory, memory::shared_locks_in_memory,
+            programs::example, programs::service
             $(, $file::$case)*
         }
     };
@@ -154,6 +157,7 @@ mod python_async {
         tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
         several_calls::calls_for_several, slot_calls::calls_for_slots,
         slow_node::slow_node, recall::recalled_waiter, time_to_stop::time_to_stop,
+        shared::shared_locks, shared::calls_for_shared_locks, memory::shared_locks_in_memory,
         outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access
     }
 }

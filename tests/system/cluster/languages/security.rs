@@ -15,6 +15,7 @@ use super::{
     language::{Language, reserve_core, start_warm},
     owners::an_owner_recovers_its_lock,
     settings::use_unusual_settings,
+    shared::a_worker_needs_the_right_to_read,
 };
 
 pub(super) async fn tls_and_access(language: Language) {
@@ -47,6 +48,7 @@ pub(super) async fn tls_and_access(language: Language) {
     let nightly = start_warm(&mut with_token).await;
     acts_as(&nightly, "nightly").await;
     only_its_caller_uses_a_ticket(&billing, &nightly).await;
+    a_worker_needs_the_right_to_read(&nightly, &billing, "billing/catalog").await;
     let error = distrustful
         .expect_error("nightly/untrusted", "failed")
         .await;
@@ -126,7 +128,7 @@ pub(super) async fn start_secured_node() -> Cluster {
     let hash = run(&dir, "token --file nightly.token");
     let access = format!(
         "billing = {{ certificates = ['billing.internal'], hold = ['billing/', 'warm-up/'] }}\n\
-         nightly = {{ tokens = ['{hash}'], hold = ['nightly/', 'warm-up/'] }}\n"
+         nightly = {{ tokens = ['{hash}'], hold = ['nightly/', 'warm-up/', 'billing/catalog/shared/'] }}\n"
     );
     fs::write(dir.join("access.toml"), access).unwrap();
     for (flag, file) in [

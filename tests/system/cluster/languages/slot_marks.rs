@@ -17,13 +17,13 @@ use super::{
 };
 
 /// A table of marks in SQLite.
-struct Database {
+pub(super) struct Database {
     connection: SqliteConnection,
     guard: GuardTable<Sqlite>,
 }
 
 impl Database {
-    async fn new() -> Self {
+    pub(super) async fn new() -> Self {
         let mut connection = SqliteConnection::connect("sqlite::memory:").await.unwrap();
         let rules = Rules::issued_by("fencepost".parse().unwrap());
         let guard = GuardTable::create(&mut connection, "marks", rules).await;
@@ -32,7 +32,7 @@ impl Database {
     }
 
     /// Presents the tokens in one transaction. Returns false, and rolls back, if one is stale.
-    async fn admits(&mut self, tokens: &[(&str, u64)]) -> bool {
+    pub(super) async fn admits(&mut self, tokens: &[(&str, u64)]) -> bool {
         let mut transaction = self.connection.begin().await.unwrap();
         for &(resource, token) in tokens {
             let sequencer = Sequencer {

@@ -1,0 +1,88 @@
+//! Mistakes of the application, and the errors that explain them.
+
+use fencepost_testing::stream_proxy::StreamProxy;
+use serde_json::json;
+use tonic::Code;
+
+use super::caller::{Caller, SIDES, Side, assert_mentions};
+use crate::languages::{
+    commands::{KEEP, LONG, assert_invalid},
+    driver::Driver,
+    fixture::{Backend, Fixture},
+};
+
+pub(super) async fn bad_arguments_cause_no_call(
+    fixture @ Fixture { driver, .. }: &Fixture,
+    proxy: &StreamProxy,
+) {
+    // The limit counts neither bytes nor units of UTF-16.
+    let longest = "\u{1f512}".repeat(149);
+    let too_long = json!({"resource": format!("{longest}x")});
+    let mut mistakes = vec![(
+        Side::Shared,
+        json!({"at_least_ms": 1_000}),
+        "at_least",
+        "shared",
+    )];
+    for side in SIDES {
+        mistakes.extend([
+            (side, too_long.clone(), "resource", "149"),
+            (side, json!({"resource": ""}), "resource", ""),
+            (side, json!({"owner": "job-7"}), "owner", "order"),
+            (side, json!({"wait_ms": 86_400_001}), "wait", ""),
+        ]);
+    }
+    let before = proxy.traffic().single_calls;
+    for (side, fields, field, reason) in mistakes {
+        let caller = Caller::new(fixture, side);
+        caller.request_with(fields);
+        let error = driver.expect_error(&caller.id, "invalid").await;
+        assert_invalid(&error, field);
+        assert_mentions(&error, reason);
+        assert_eq!(proxy.traffic().single_calls, before, "{error}");
+    }
+    for side in SIDES {
+        let caller = Caller::new(fixture, side);
+        caller.request_with(json!({"resource": longest}));
+        caller.expect_held().await;
+        driver.release_held(&caller.id).await;
+    }
+}
+
+pub(in crate::languages) async fn a_holder_cannot_detach(
+    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+    side: Side,
+) {
+    let caller = Caller::new(fixture, side);
+    caller.hold().await;
+    driver.send_with("detach", &caller.id, json!({"keep_ms": KEEP.as_millis()}));
+    let event = driver.next(&caller.id).await;
+    assert_ne!(event["event"], "detached", "a ticket would break the order");
+    assert_invalid(&event, "lease");
+    // The exclusive value has no such method, so that error is the driver's.
+    if side == Side::Shared {
+        assert_mentions(&event, "order");
+    }
+    driver.release_held(&caller.id).await;
+}
+
+/// `worker` may only hold the slots of the lock `name`, and `maintainer` all its resources.
+pub(in crate::languages) async fn a_worker_needs_the_right_to_read(
+    worker: &Driver,
+    maintainer: &Driver,
+    name: &str,
+) {
+    let fields = json!({"resource": name, "ttl_ms": LONG.as_millis(), "wait_ms": LONG.as_millis()});
+    worker.send_with("hold_shared", name, fields.clone());
+    expect_missing_right(worker, name, name).await;
+    // It would wait for a grant that the worker has left behind.
+    maintainer.send_with("hold_exclusive", name, fields);
+    maintainer.expect(name, "held_all").await;
+    maintainer.release_held(name).await;
+}
+
+pub(super) async fn expect_missing_right(driver: &Driver, id: &str, name: &str) {
+    let error = driver.expect_failure(id, false).await;
+    assert_eq!(error["code"], Code::PermissionDenied as i32, "{error}");
+    assert_mentions(&error, &format!("read = [\"{name}/\"]"));
+}
