@@ -175,6 +175,18 @@ impl Error {
         self
     }
 
+    /// Appends `hint` to the node's message if the caller lacks a permission.
+    pub(crate) fn with_permission_hint(mut self, hint: &str) -> Self {
+        if let Some(Cause::NodeError {
+            reason, message, ..
+        }) = &mut self.0.cause
+            && *reason == Reason::PermissionDenied.name()
+        {
+            *message = format!("{}; {hint}", message.trim_end_matches('.'));
+        }
+        self
+    }
+
     /// Reports the failure of an inner call as that of `operation`.
     pub(crate) fn for_operation(mut self, operation: &'static str, effect: bool) -> Self {
         self.0.operation = operation;

@@ -22,6 +22,7 @@
 //!
 //! [`Client::hold_slot`] holds one slot of a semaphore, and [`Client::hold_all`] several resources. [`HeldLock::detach`]
 //! and [`Client::resume`] move a lock to another process. Programs without async code use [`BlockingClient`].
+//! [`Client::hold_shared`] and [`Client::hold_exclusive`] are the two sides of a shared lock.
 //! [`Options::listener`] is for metrics.
 //!
 //! The resource must reject stale tokens. `fencepost-guards` has guards for databases, files and services.
@@ -128,8 +129,9 @@ pub use error::{Cause, Error, ErrorKind};
 pub use events::{Event, EventKind, NotAcquiredReason};
 pub use history::{GrantEnd, GrantHistory, GrantRecord, GrantStart};
 pub use hold::{
-    CurrentHolder, DetachError, HeldLock, HeldLocks, Hold, HoldAll, HoldError, HoldSlot, Holders,
-    LockLost, LossReason, Resume, ResumeError, TicketRefused, TicketRefusedReason,
+    CurrentHolder, DetachError, HeldExclusive, HeldLock, HeldLocks, Hold, HoldAll, HoldError,
+    HoldExclusive, HoldShared, HoldSlot, Holders, LockLost, LossReason, Resume, ResumeError,
+    SharedLockNames, TicketRefused, TicketRefusedReason,
 };
 pub use holder::process_holder;
 pub use known_cluster::ClusterMismatch;

@@ -55,6 +55,22 @@ impl Client {
         self.call::<Inspect, _>(request, convert::inspection).await
     }
 
+    /// Returns the grant of `resource`, and the position from which a watch reports all later changes.
+    pub(crate) async fn grant_with_cursor(
+        &self,
+        resource: &ResourceName,
+    ) -> Result<(Option<LiveGrant>, Cursor), Error> {
+        let request = v1::InspectRequest {
+            holder: String::new(),
+            resource: resource.to_string(),
+        };
+        let decode = |response: v1::InspectResponse| {
+            let grant = response.grant.map(convert::grant).transpose()?;
+            Ok((grant, convert::cursor(response.header)?))
+        };
+        self.call::<Inspect, _>(request, decode).await
+    }
+
     /// Lists the live grants whose resource begins with `prefix`, in pages of at most `page_size` (1 to 1,000).
     /// Pass [`Page::next`] as `page_token` to get the next page. Each page is linearizable, but two pages may
     /// show different states.

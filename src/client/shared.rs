@@ -42,7 +42,7 @@ pub(crate) struct Shared {
     pub(crate) member_reads: MemberReads,
     pub(crate) cleanup: Cleanup,
     pub(crate) slot_callers: SlotCallers,
-    /// Has a permit for each further semaphore that the client may watch.
+    /// Has a permit for each further watch of a semaphore or a shared lock.
     pub(crate) slot_watches: Semaphore,
     /// Has a permit for each further attempt of new work at a slow node.
     pub(crate) slow_attempts: Semaphore,

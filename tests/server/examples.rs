@@ -113,6 +113,33 @@ async fn several_resources() -> Outcome {
 }
 
 #[tokio::test]
+async fn shared_lock() -> Outcome {
+    let (_nodes, client) = start().await;
+    let mut database = SqliteConnection::connect("sqlite::memory:").await?;
+    let rules = Rules::issued_by("fencepost".parse()?); // the issuer of your cluster
+    let marks = GuardTable::<Sqlite>::create(&mut database, "fencing_marks", rules).await?;
+    let catalog = "catalog".parse()?;
+
+    let first = client.hold_shared(&catalog).wait(MINUTE).await?;
+    let second = client.hold_shared(&catalog).wait(MINUTE).await?;
+    assert!(client.hold_exclusive(&catalog).await.is_err());
+    let old = first.sequencer().clone();
+    first.release().await?;
+    second.release().await?;
+
+    let held = client.hold_exclusive(&catalog).wait(MINUTE).await?;
+    let tokens = held.sequencers();
+    let transaction = marks.fenced_all(database.begin().await?, tokens).await??;
+    transaction.commit().await?;
+    held.release().await?;
+
+    // The database now refuses a shared holder that was paused.
+    let late = marks.fenced_all(database.begin().await?, [&old]).await?;
+    assert!(late.is_err());
+    Ok(())
+}
+
+#[tokio::test]
 async fn ticket() -> Outcome {
     let (_nodes, client) = start().await;
     let mut lock = client.hold(&"datasets/7".parse()?).await?;

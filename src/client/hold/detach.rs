@@ -52,9 +52,9 @@ impl HeldLock {
     ///
     /// # Errors
     ///
-    /// Nothing changes if the lock is lost, comes from [`hold_all`](crate::Client::hold_all), or is within its
-    /// [minimum hold](super::Hold::at_least). After any other error, or if the future is dropped, the hold has ended
-    /// and the client releases the lock in the background.
+    /// Nothing changes if the lock is lost, comes from [`hold_all`](crate::Client::hold_all) or a shared lock, or is
+    /// within its [minimum hold](super::Hold::at_least). After any other error, or if the future is dropped, the hold
+    /// has ended and the client releases the lock in the background.
     pub async fn detach(&mut self, keep: Ttl) -> Result<String, DetachError> {
         self.check()?;
         self.check_detachable()?;
@@ -104,12 +104,12 @@ impl HeldLock {
     }
 
     fn check_detachable(&self) -> Result<(), Error> {
+        if let Some(why) = self.why_not_detachable {
+            return Err(Error::invalid("detach", "lease", why.to_owned()));
+        }
         let minimum_holds = &self.client.shared.cleanup.minimum_holds;
         let now = self.client.now();
         let why = match minimum_holds.end(now, self.token().value()) {
-            _ if self.is_in_group => {
-                "it is one of several resources, which cannot move together".to_owned()
-            }
             Some(end) => format!(
                 "its minimum hold lasts another {} ms, and would not move with the ticket",
                 end.since(now).as_millis()

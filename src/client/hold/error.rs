@@ -4,7 +4,7 @@ use fencepost_core::grant::{EndedHow, LeftHow};
 use fencepost_core::resource::ResourceName;
 
 use super::lost::{LockLost, LossReason};
-use crate::{Client, EndedGrant, Error, ErrorKind, HeldBy};
+use crate::{Client, EndedGrant, Error, ErrorKind, HeldBy, LiveGrant};
 
 /// Why a [`Hold`](super::Hold) did not result in a lock.
 #[derive(Debug, thiserror::Error)]
@@ -68,6 +68,20 @@ impl HoldError {
         match self {
             Self::HeldByOther { .. } | Self::Ended { .. } | Self::LeftQueue { .. } => true,
             Self::Failed(error) => error.is_temporary(),
+        }
+    }
+
+    /// The refusal for a grant that a read has found.
+    pub(super) fn held_by(grant: &LiveGrant) -> Self {
+        Self::HeldByOther {
+            resource: grant.resource.clone(),
+            by: Box::new(HeldBy {
+                holder: Some(grant.holder.clone()),
+                token: Some(grant.token),
+                replayed: false,
+                remaining: grant.remaining,
+                queue: 0,
+            }),
         }
     }
 

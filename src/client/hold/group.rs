@@ -22,6 +22,8 @@ use crate::{BootInstant, Client, Error, ErrorKind, ReleaseOutcome};
 /// The most resources of one hold. It blocks each of them while it acquires the later ones.
 const RESOURCES_MAX: usize = 64;
 
+const NOT_DETACHABLE: &str = "it is one of several resources, which cannot move together";
+
 /// A request to hold several resources; see [`Client::hold_all`]. Await it.
 #[derive(Clone)]
 #[must_use = "a hold does nothing unless awaited"]
@@ -132,7 +134,7 @@ impl HoldAll {
         match self.acquire_into(&mut held).await {
             Ok(()) => {
                 for lock in &mut held.locks {
-                    lock.is_in_group = true;
+                    lock.why_not_detachable = Some(NOT_DETACHABLE);
                     lock.keep_at_least(self.at_least);
                 }
                 Ok(held)

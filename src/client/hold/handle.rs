@@ -38,8 +38,8 @@ pub struct HeldLock {
     pub(super) lease: Arc<Lease>,
     pub(super) id: LeaseId,
     pub(super) ownership: Ownership,
-    /// It comes from a hold of several resources.
-    pub(super) is_in_group: bool,
+    /// Set if it comes from a hold of several resources or of a shared lock.
+    pub(super) why_not_detachable: Option<&'static str>,
 }
 
 /// Whether the handle still has to release its grant.
@@ -61,7 +61,7 @@ impl HeldLock {
             lease,
             id,
             ownership: Ownership::Held,
-            is_in_group: false,
+            why_not_detachable: None,
         }
     }
 

@@ -1,6 +1,6 @@
-//! Tells the first waiter of a semaphore when a slot becomes free.
+//! Tells the first waiter of a semaphore, or a waiter of a shared lock, when a grant ends.
 //!
-//! This is only a hint, and the waiter polls without it. So unlike a [`Watch`](crate::Watch), it is one stream at one node.
+//! The waiter also polls, and does not depend on it. So unlike a [`Watch`](crate::Watch), it is one stream at one node.
 //! Its failure does not count against the node, and it is not opened again, which could evict the watch of another client.
 
 use fencepost_core::resource::ResourceName;
@@ -13,7 +13,7 @@ use crate::shared::Shared;
 use crate::watch::{PROGRESS_INTERVAL, SILENCE_TIMEOUT, event_batch};
 use crate::{BootInstant, Change, Cursor, EventBatch};
 
-/// How many semaphores one client watches at once. By default, a node allows 1,000 watches for all clients together.
+/// How many of these watches one client keeps. By default, a node allows 1,000 watches for all clients together.
 pub(crate) const SLOT_WATCHES_MAX: usize = 64;
 
 type Messages = BoxStream<'static, Result<v1::WatchResponse, Status>>;
@@ -57,22 +57,26 @@ impl<'a> SlotWatch<'a> {
         self.last_message.is_some_and(is_recent)
     }
 
-    /// Waits for a message or a failure, and returns the resources that became free in it after the state `known`. After a
-    /// failure, it never returns again. It is cancel safe.
+    /// As [`next_batch`](Self::next_batch), but returns the resources that became free after the state `known`.
     pub(super) async fn next(&mut self, known: Cursor) -> Vec<ResourceName> {
+        match self.next_batch().await {
+            Some(batch) if batch.cursor.index > known.index => freed(batch),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Waits for a message, or returns `None` for a failure. After that, it never returns again. It is cancel safe.
+    pub(super) async fn next_batch(&mut self) -> Option<EventBatch> {
         let Some((messages, _)) = &mut self.open else {
             return std::future::pending().await;
         };
         let message = messages.next().await.and_then(Result::ok);
         let Some(batch) = message.and_then(|message| event_batch(message).ok()) else {
             (self.open, self.last_message) = (None, None);
-            return Vec::new();
+            return None;
         };
         self.last_message = Some(self.shared.clock.now());
-        match batch.cursor.index > known.index {
-            true => freed(batch),
-            false => Vec::new(),
-        }
+        Some(batch)
     }
 }
 

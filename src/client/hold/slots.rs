@@ -18,10 +18,11 @@ use fencepost_core::resource::{Holder, ResourceName};
 use tokio::sync::oneshot;
 use tracing::warn;
 
+use super::reads::{list_all, retry_until, slot_number};
 use super::slot_callers::SlotCaller;
 use super::slot_watch::SlotWatch;
 use super::{HeldLock, Hold, HoldError, claim};
-use crate::{BootInstant, Client, Cursor, Error, ErrorKind, HeldBy, LiveGrant};
+use crate::{BootInstant, Client, Cursor, Error, ErrorKind, LiveGrant};
 
 /// The most slots of a semaphore. They fit into one page of a list, which the first waiter reads again and again.
 const SLOTS_MAX: u32 = 64;
@@ -253,12 +254,12 @@ impl SlotSearch {
     async fn try_without_wait(&self) -> Result<HeldLock, HoldError> {
         let occupancy = self.list().await?;
         if let Some(first_waiter) = &occupancy.queue {
-            return Err(held_by(first_waiter));
+            return Err(HoldError::held_by(first_waiter));
         }
         let mut refusal = None;
         for slot in 0..self.request.slots {
             let result = match occupancy.slots.get(&slot) {
-                Some(grant) => Err(held_by(grant)),
+                Some(grant) => Err(HoldError::held_by(grant)),
                 None => self.hold(slot).acquire(&self.holder).await,
             };
             match result {
@@ -374,7 +375,8 @@ impl SlotSearch {
         listed_at: BootInstant,
     ) -> Option<u32> {
         let (clock, prefix) = (&self.client().shared.clock, self.prefix());
-        let number = |name: &ResourceName| slot_number(name.as_str().strip_prefix(&prefix)?);
+        let number =
+            |name: &ResourceName| slot_number(name.as_str().strip_prefix(&prefix)?, SLOTS_MAX);
         loop {
             let interval = match watch.is_working() {
                 true => WATCHED_POLL_INTERVAL,
@@ -427,27 +429,12 @@ impl SlotSearch {
     async fn count_ahead(&self) -> Result<u32, Error> {
         let queue = self.hold(QUEUE).resource;
         let inspect = || self.client().position(&queue, &self.holder);
-        let state = self.read(inspect).await?;
+        let state = retry_until(self.client(), self.deadline, inspect).await?;
         Ok(state.position.unwrap_or(state.queue + 1))
     }
 
-    /// Repeats a call through outages, for as long as the wait lasts.
-    async fn read<T, F>(&self, call: impl Fn() -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<T, Error>>,
-    {
-        loop {
-            match call().await {
-                Err(error) if error.may_retry() && !self.remaining().is_zero() => {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
-                result => return result,
-            }
-        }
-    }
-
     async fn list(&self) -> Result<Occupancy, Error> {
-        let occupancy = self.read(|| self.list_once()).await?;
+        let occupancy = retry_until(self.client(), self.deadline, || self.list_once()).await?;
         if let Some((_, excess)) = occupancy.slots.range(self.request.slots..).next_back()
             && !self.has_warned.swap(true, Ordering::Relaxed)
         {
@@ -469,27 +456,22 @@ impl SlotSearch {
     }
 
     async fn list_once(&self) -> Result<Occupancy, Error> {
-        let (client, prefix) = (self.client(), self.prefix());
-        let (mut page, cursor) = client.list_with_cursor(&prefix, PAGE_SIZE, None).await?;
+        let prefix = self.prefix();
+        let (grants, cursor) = list_all(self.client(), &prefix, PAGE_SIZE).await?;
         let mut occupancy = Occupancy {
             cursor,
             queue: None,
             slots: BTreeMap::new(),
         };
-        loop {
-            for grant in page.grants {
-                let rest = grant.resource.as_str().strip_prefix(&prefix);
-                if rest == Some(QUEUE) {
-                    occupancy.queue = Some(grant);
-                } else if let Some(slot) = rest.and_then(slot_number) {
-                    occupancy.slots.insert(slot, grant);
-                }
+        for grant in grants {
+            let rest = grant.resource.as_str().strip_prefix(&prefix);
+            if rest == Some(QUEUE) {
+                occupancy.queue = Some(grant);
+            } else if let Some(slot) = rest.and_then(|rest| slot_number(rest, SLOTS_MAX)) {
+                occupancy.slots.insert(slot, grant);
             }
-            let Some(next) = page.next else {
-                return Ok(occupancy);
-            };
-            page = client.list(&prefix, PAGE_SIZE, Some(&next)).await?;
         }
+        Ok(occupancy)
     }
 
     fn prefix(&self) -> String {
@@ -515,24 +497,5 @@ impl SlotSearch {
 
     fn client(&self) -> &Client {
         &self.request.hold.client
-    }
-}
-
-/// Parses the end of a slot's name. `01` and `+1` are other resources than `1`.
-fn slot_number(text: &str) -> Option<u32> {
-    let slot: u32 = text.parse().ok()?;
-    (slot < SLOTS_MAX && slot.to_string() == text).then_some(slot)
-}
-
-fn held_by(grant: &LiveGrant) -> HoldError {
-    HoldError::HeldByOther {
-        resource: grant.resource.clone(),
-        by: Box::new(HeldBy {
-            holder: Some(grant.holder.clone()),
-            token: Some(grant.token),
-            replayed: false,
-            remaining: grant.remaining,
-            queue: 0,
-        }),
     }
 }

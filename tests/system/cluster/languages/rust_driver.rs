@@ -14,10 +14,12 @@ use std::{
 };
 
 use fencepost::{
-    Client, DetachError, Error, ErrorKind, Event, HeldLock, Hold, HoldAll, HoldError, HoldSlot,
-    LockLost, LossReason, NotAcquiredReason, Options, ReleaseOutcome, Resume, ResumeError,
+    Client, DetachError, Error, ErrorKind, Event, HeldLock, Hold, HoldAll, HoldError,
+    HoldExclusive, HoldShared, HoldSlot, LockLost, LossReason, NotAcquiredReason, Options,
+    ReleaseOutcome, Resume, ResumeError,
     grant::{EndedHow, Ttl},
     resource::ResourceName,
+    sequencer::Sequencer,
 };
 use futures_util::{
     StreamExt as _, TryStreamExt as _,
@@ -82,7 +84,8 @@ pub(super) async fn run() {
             "check" if is_closed => print(&id, json!({"event": "checked", "ok": false})),
             _ if is_closed => print(&id, closed()),
             "hold" | "hold_slot" | "hold_all" | "elect" | "hold_many" | "inspect" | "cycle"
-            | "follow" | "resume" | "release_ticket" | "renew_ticket" | "ticket_of" => {
+            | "follow" | "resume" | "release_ticket" | "renew_ticket" | "ticket_of"
+            | "hold_shared" | "hold_exclusive" => {
                 let (sender, ops) = mpsc::unbounded_channel();
                 senders.insert(id, sender);
                 tasks.spawn(execute(client.clone(), command, ops));
@@ -240,13 +243,7 @@ fn eviction(outcome: ReleaseOutcome) -> Option<&'static str> {
 async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
     let ttl = Ttl::from_ms(command.ttl_ms).map_err(|error| invalid("ttl", error))?;
     if command.op == "hold_many" {
-        let holds = stream::iter(0..command.count).map(|number| async move {
-            let resource = parse(&format!("{}{number}", command.prefix))?;
-            client.hold(&resource).ttl(ttl).await.map_err(not_held)
-        });
-        let locks = holds.buffer_unordered(64).try_collect().await?;
-        print(&command.id, json!({"event": "held_many"}));
-        return Ok(locks);
+        return hold_many(client, command, ttl).await;
     }
     let wait = Duration::from_millis(command.wait_ms);
     let minimum = command.at_least_ms.map(Ttl::from_ms).transpose();
@@ -260,19 +257,36 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
         let hold = timeout.into_iter().fold(hold, HoldAll::timeout);
         let hold = owner.into_iter().fold(hold, HoldAll::owner);
         let held = hold.ttl(ttl).wait(wait).await.map_err(not_held)?;
-        let lease = |lock: &HeldLock| json!({"resource": lock.resource().as_str(), "token": lock.token().value().to_string()});
-        let leases: Vec<_> = held.locks().iter().map(lease).collect();
-        print(&command.id, json!({"event": "held_all", "leases": leases}));
+        print_held_all(&command.id, held.locks().iter().map(HeldLock::sequencer));
         return Ok(held.into_locks());
     }
     let lock = match command.op.as_str() {
-        // The library has no such option.
+        // The library has no such options.
+        "hold_shared" | "hold_exclusive" if owner.is_some() => {
+            return Err(invalid("owner", "a new token would break the order"));
+        }
+        "hold_shared" if minimum.is_some() => {
+            return Err(invalid("at_least", "a shared hold prevents no second run"));
+        }
         "resume" if owner.is_some() => return Err(invalid("owner", "a ticket keeps its owner")),
         "resume" => {
             let hold = client.resume(&command.ticket).ttl(ttl);
             let hold = minimum.into_iter().fold(hold, Resume::at_least);
             let hold = timeout.into_iter().fold(hold, Resume::timeout);
             hold.await.map_err(not_resumed)?
+        }
+        "hold_shared" => {
+            let hold = client.hold_shared(&parse(&command.resource)?);
+            let hold = timeout.into_iter().fold(hold, HoldShared::timeout);
+            hold.ttl(ttl).wait(wait).await.map_err(lost_or_not_held)?
+        }
+        "hold_exclusive" => {
+            let hold = client.hold_exclusive(&parse(&command.resource)?);
+            let hold = minimum.into_iter().fold(hold, HoldExclusive::at_least);
+            let hold = timeout.into_iter().fold(hold, HoldExclusive::timeout);
+            let held = hold.ttl(ttl).wait(wait).await.map_err(lost_or_not_held)?;
+            print_held_all(&command.id, held.sequencers());
+            return Ok(vec![held.into_parts().0]);
         }
         "hold_slot" => {
             let hold = client.hold_slot(&parse(&command.resource)?, command.slots);
@@ -292,6 +306,21 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
             }
         }
     };
+    print_held(&command.id, &lock);
+    Ok(vec![lock])
+}
+
+async fn hold_many(client: &Client, command: &Command, ttl: Ttl) -> Outcome<Vec<HeldLock>> {
+    let holds = stream::iter(0..command.count).map(|number| async move {
+        let resource = parse(&format!("{}{number}", command.prefix))?;
+        client.hold(&resource).ttl(ttl).await.map_err(not_held)
+    });
+    let locks = holds.buffer_unordered(64).try_collect().await?;
+    print(&command.id, json!({"event": "held_many"}));
+    Ok(locks)
+}
+
+fn print_held(id: &str, lock: &HeldLock) {
     let held = json!({
         "event": "held",
         "resource": lock.resource().as_str(),
@@ -299,8 +328,14 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
         "holder": lock.holder().as_str(),
         "headers": BTreeMap::from(lock.sequencer().to_headers()),
     });
-    print(&command.id, held);
-    Ok(vec![lock])
+    print(id, held);
+}
+
+fn print_held_all<'a>(id: &str, sequencers: impl IntoIterator<Item = &'a Sequencer>) {
+    let lease =
+        |it: &Sequencer| json!({"resource": it.resource.as_str(), "token": it.token.to_string()});
+    let leases: Vec<_> = sequencers.into_iter().map(lease).collect();
+    print(id, json!({"event": "held_all", "leases": leases}));
 }
 
 async fn detach(lock: &mut HeldLock, keep_ms: u64) -> Outcome {
@@ -400,6 +435,16 @@ fn not_held(error: HoldError) -> Value {
         _ => {
             json!({"event": "not_acquired", "temporary": error.is_temporary(), "message": error.to_string()})
         }
+    }
+}
+
+/// The library reports a loss during the wait for a shared lock as a grant that has ended.
+fn lost_or_not_held(error: HoldError) -> Value {
+    match error {
+        HoldError::Ended { .. } => {
+            json!({"event": "error", "kind": "lost", "temporary": error.is_temporary(), "message": error.to_string()})
+        }
+        _ => not_held(error),
     }
 }
 

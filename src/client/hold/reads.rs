@@ -1,0 +1,51 @@
+//! The reads of holds that depend on other locks: semaphores and shared locks.
+
+use std::time::Duration;
+
+use crate::{BootInstant, Client, Cursor, Error, LiveGrant};
+
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Repeats a call through outages until `deadline`. It makes the call at least once.
+pub(super) async fn retry_until<T, F>(
+    client: &Client,
+    deadline: BootInstant,
+    call: impl Fn() -> F,
+) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    loop {
+        match call().await {
+            Err(error) if error.may_retry() && client.now() < deadline => {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Returns the grants of all pages, and the position of the first page, which is the oldest.
+pub(super) async fn list_all(
+    client: &Client,
+    prefix: &str,
+    page_size: u32,
+) -> Result<(Vec<LiveGrant>, Cursor), Error> {
+    let (mut page, cursor) = client.list_with_cursor(prefix, page_size, None).await?;
+    let mut grants = Vec::new();
+    loop {
+        grants.extend(page.grants);
+        let Some(next) = page.next else {
+            return Ok((grants, cursor));
+        };
+        (page, _) = client
+            .list_with_cursor(prefix, page_size, Some(&next))
+            .await?;
+    }
+}
+
+/// Parses the end of the name of one of `slots` slots. `01` and `+1` are other resources than `1`.
+pub(super) fn slot_number(text: &str, slots: u32) -> Option<u32> {
+    let slot: u32 = text.parse().ok()?;
+    (slot < slots && slot.to_string() == text).then_some(slot)
+}

@@ -1,0 +1,207 @@
+//! Gets a grant on one side of a shared lock, and gives it back unless its turn comes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use fencepost_core::grant::EndedHow;
+use fencepost_core::limits::WAIT_MS_MAX;
+use fencepost_core::resource::{Holder, ResourceName};
+
+use super::names::{SLOTS, SharedLockNames};
+use super::turn;
+use crate::cleanup::BRIEF_WAIT;
+use crate::hold::reads::{list_all, retry_until};
+use crate::{BootInstant, Client, Cursor, Error, HeldLock, Hold, HoldError, LiveGrant, LossReason};
+
+/// How many slots a caller tries before it queues for one, where it cannot starve.
+const SLOT_TRIES: u32 = 4;
+
+/// All slots fit into one page.
+const PAGE_SIZE: u32 = 1_000;
+
+const NOT_DETACHABLE: &str =
+    "it belongs to a shared lock, where a new token would lose its position in the order";
+
+#[derive(Clone, Copy)]
+pub(super) enum Side {
+    Shared,
+    Exclusive,
+}
+
+/// A running hold of either side, whose input is valid.
+pub(super) struct SideRequest {
+    /// Has the name of the shared lock as its resource.
+    hold: Hold,
+    side: Side,
+    holder: Holder,
+    pub(super) names: SharedLockNames,
+    pub(super) deadline: BootInstant,
+}
+
+impl SideRequest {
+    pub(super) fn new(hold: Hold, side: Side) -> Result<Self, Error> {
+        if hold.wait > Duration::from_millis(WAIT_MS_MAX) {
+            let limit = format!("it must be at most {WAIT_MS_MAX}");
+            return Err(Error::invalid("hold", "wait_ms", limit));
+        }
+        Ok(Self {
+            side,
+            holder: hold.choose_holder()?,
+            names: SharedLockNames::new(&hold.resource)?,
+            deadline: hold.client.now().plus(hold.wait),
+            hold,
+        })
+    }
+
+    /// Returns the lock once its holder may work. Its events and its minimum hold begin only then.
+    pub(super) async fn run(&self) -> Result<HeldLock, HoldError> {
+        let pending = self.hold.begin();
+        let mut result = self.acquire().await;
+        if let Err(
+            HoldError::HeldByOther { resource, .. } | HoldError::LeftQueue { resource, .. },
+        ) = &mut result
+        {
+            resource.clone_from(&self.hold.resource);
+        }
+        pending.end(&result);
+        let mut lock = result?;
+        lock.why_not_detachable = Some(NOT_DETACHABLE);
+        lock.keep_at_least(self.hold.at_least);
+        Ok(lock)
+    }
+
+    /// Starts again with a new grant whenever one expires during the wait.
+    async fn acquire(&self) -> Result<HeldLock, HoldError> {
+        loop {
+            let granted = match self.side {
+                Side::Shared => self.acquire_slot().await,
+                Side::Exclusive => self.queue_for(self.names.exclusive()).await,
+            };
+            let lock = match granted {
+                Err(error) if error.has_missed_turn() && self.may_wait() => continue,
+                granted => granted?,
+            };
+            let waited = turn::wait(self, &lock).await;
+            let Err(error) = waited else {
+                return Ok(lock);
+            };
+            let has_expired = matches!(
+                lock.check().map_err(|lost| lost.reason()),
+                Err(LossReason::NotRenewed | LossReason::Ended(EndedHow::Expired))
+            );
+            // The program may end with this error. The release continues in the background.
+            let release = tokio::time::timeout(BRIEF_WAIT, lock.release()).await;
+            let is_released = matches!(release, Ok(Ok(_)));
+            match error {
+                HoldError::Ended { .. } if has_expired && self.may_wait() => {}
+                // The error of a read would say that nothing has happened.
+                HoldError::Failed(error) if !is_released => {
+                    return Err(error.for_operation("acquire", true).into());
+                }
+                error => return Err(error),
+            }
+        }
+    }
+
+    /// Tries random slots, and then waits for one. After a failure it tries no other: the request may still be granted.
+    async fn acquire_slot(&self) -> Result<HeldLock, HoldError> {
+        let (mut free, mut tries) = (Vec::<u32>::new(), 0);
+        loop {
+            let refusal = match self.try_slot(self.pick_slot(&free)).await {
+                Err(refusal @ HoldError::HeldByOther { .. }) => refusal,
+                result => return result,
+            };
+            tries += 1;
+            free = self.free_slots().await?;
+            if free.is_empty() || tries == SLOT_TRIES {
+                return match self.may_wait() {
+                    true => self.queue_for(self.pick_slot(&free)).await,
+                    false => Err(refusal),
+                };
+            }
+        }
+    }
+
+    /// Returns a random one of `free`, or of all slots if there is none.
+    fn pick_slot(&self, free: &[u32]) -> ResourceName {
+        let slots: Vec<u32> = match free {
+            [] => (0..SLOTS).collect(),
+            _ => free.to_vec(),
+        };
+        let index = self.client().shared.rng.below(slots.len());
+        self.names.slot(slots[index])
+    }
+
+    async fn free_slots(&self) -> Result<Vec<u32>, Error> {
+        let list = || self.read(Side::Shared);
+        let (grants, _) = retry_until(self.client(), self.deadline, list).await?;
+        let mut free: BTreeSet<u32> = (0..SLOTS).collect();
+        for slot in grants
+            .iter()
+            .filter_map(|it| self.names.slot_of(&it.resource))
+        {
+            free.remove(&slot);
+        }
+        Ok(free.into_iter().collect())
+    }
+
+    async fn try_slot(&self, slot: ResourceName) -> Result<HeldLock, HoldError> {
+        let timeout = self.client().timeout;
+        let hold = self.client().hold(&slot).ttl(self.hold.lease());
+        // The call outlasts an outage for as long as a waiting one would.
+        let hold = hold.timeout(timeout.saturating_add(self.remaining()));
+        let mut lock = hold.acquire(&self.holder).await?;
+        lock.client.set_timeout(timeout);
+        Ok(lock)
+    }
+
+    async fn queue_for(&self, resource: ResourceName) -> Result<HeldLock, HoldError> {
+        let hold = self.client().hold(&resource).ttl(self.hold.lease());
+        let hold = hold.wait(self.remaining());
+        let result = hold.acquire(&self.holder).await;
+        hold.warn_if_nested(&result, || hold.is_held_here(&self.holder));
+        result
+    }
+
+    /// Returns the grants of `side`, and the position from which a watch reports their ends.
+    pub(super) async fn read(&self, side: Side) -> Result<(Vec<LiveGrant>, Cursor), Error> {
+        let explain = |error: Error| {
+            let prefix = self.names.prefix();
+            error.with_permission_hint(&format!("a shared lock needs `read = [\"{prefix}\"]`"))
+        };
+        match side {
+            Side::Shared => {
+                let prefix = self.names.slots_prefix();
+                let listed = list_all(self.client(), &prefix, PAGE_SIZE).await;
+                let (mut grants, cursor) = listed.map_err(explain)?;
+                grants.retain(|grant| self.names.slot_of(&grant.resource).is_some());
+                Ok((grants, cursor))
+            }
+            Side::Exclusive => {
+                let resource = self.names.exclusive();
+                let inspected = self.client().grant_with_cursor(&resource).await;
+                let (grant, cursor) = inspected.map_err(explain)?;
+                Ok((grant.into_iter().collect(), cursor))
+            }
+        }
+    }
+
+    pub(super) fn other_side(&self) -> Side {
+        match self.side {
+            Side::Shared => Side::Exclusive,
+            Side::Exclusive => Side::Shared,
+        }
+    }
+
+    pub(super) fn may_wait(&self) -> bool {
+        !self.remaining().is_zero()
+    }
+
+    pub(super) fn remaining(&self) -> Duration {
+        self.deadline.since(self.client().now())
+    }
+
+    pub(super) fn client(&self) -> &Client {
+        &self.hold.client
+    }
+}

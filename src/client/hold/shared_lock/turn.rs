@@ -1,0 +1,145 @@
+//! Waits for the *earlier* grants of a caller: those of the other side with a lower token.
+//!
+//! A read after the caller's grant sees all of them, because each later grant has a higher token. One has ended only if
+//! an event ends its token, or a later read lacks it. A failed read, or a lease without remaining time, proves nothing.
+
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+
+use super::request::SideRequest;
+use crate::hold::reads::retry_until;
+use crate::hold::slot_watch::SlotWatch;
+use crate::{
+    Change, Cursor, Error, EventBatch, HeldLock, HoldError, LiveGrant, LossReason, RenewOutcome,
+};
+
+/// The pause between reads doubles within these limits. While the watch works, it is the longest.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Returns once the holder of `lock` may work. If its own grant ends first, `lock` is marked as lost.
+pub(super) async fn wait(request: &SideRequest, lock: &HeldLock) -> Result<(), HoldError> {
+    // This future is large and deeply nested.
+    let waiting = wait_for_earlier(request, lock).boxed();
+    let waited = lock.while_held(waiting).await;
+    // The last step may have found a loss.
+    lock.check().and(waited).map_err(HoldError::ended_early)?
+}
+
+async fn wait_for_earlier(request: &SideRequest, lock: &HeldLock) -> Result<(), HoldError> {
+    let (client, first_read) = (request.client(), || read_earlier(request, lock));
+    let (mut earlier, cursor) = retry_until(client, request.deadline, first_read).await?;
+    let mut needs_renewal = false;
+    if !earlier.is_empty() && request.may_wait() {
+        needs_renewal = follow(request, lock, &mut earlier, cursor).await?;
+    }
+    if let Some(first) = earlier.first() {
+        return Err(HoldError::held_by(first));
+    }
+    if needs_renewal {
+        confirm(request, lock).await?;
+    }
+    Ok(())
+}
+
+/// Removes the grants that end from `earlier`, until it is empty or the wait is over. Returns whether a read has removed
+/// any. Unlike the watch, a read does not show whether the caller's own grant had ended before.
+async fn follow(
+    request: &SideRequest,
+    lock: &HeldLock,
+    earlier: &mut Vec<LiveGrant>,
+    cursor: Cursor,
+) -> Result<bool, Error> {
+    let mut watch = SlotWatch::new(&request.client().shared, request.names.prefix(), cursor);
+    let (mut backoff, mut relies_on_read) = (PAUSE_MIN, false);
+    let mut poll = Box::pin(read_after(request, lock, backoff));
+    while !earlier.is_empty() && request.may_wait() {
+        let was_working = watch.is_working();
+        tokio::select! {
+            biased;
+            batch = watch.next_batch() => {
+                if let Some(batch) = batch {
+                    apply_events(batch, cursor, lock, earlier);
+                }
+                if watch.is_working() == was_working {
+                    continue;
+                }
+            }
+            read = &mut poll => {
+                match read {
+                    Ok((live, _)) => {
+                        // The read may be older than an event, so it adds no grant.
+                        let before = earlier.len();
+                        earlier.retain(|grant| live.binary_search_by_key(&grant.token, |it| it.token).is_ok());
+                        relies_on_read |= earlier.len() < before;
+                    }
+                    Err(error) if error.may_retry() => {}
+                    Err(error) => return Err(error),
+                }
+                backoff = (backoff * 2).min(PAUSE_MAX);
+            }
+            () = tokio::time::sleep(request.remaining()) => continue,
+        }
+        let pause = match watch.is_working() {
+            true => PAUSE_MAX,
+            false => backoff,
+        };
+        poll = Box::pin(read_after(request, lock, pause));
+    }
+    Ok(relies_on_read)
+}
+
+fn apply_events(batch: EventBatch, start: Cursor, lock: &HeldLock, earlier: &mut Vec<LiveGrant>) {
+    if batch.cursor.cluster != start.cluster {
+        lock.lease.mark_lost(LossReason::Unknown);
+        return;
+    }
+    for event in batch.events {
+        if let Change::Ended { token, how, .. } = event.change {
+            earlier.retain(|grant| grant.token != token);
+            if token == lock.token() {
+                lock.lease.mark_lost(LossReason::Ended(how));
+            }
+        }
+    }
+}
+
+/// Shortens `pause` by up to half, so that many waiters do not read at once.
+async fn read_after(
+    request: &SideRequest,
+    lock: &HeldLock,
+    pause: Duration,
+) -> Result<(Vec<LiveGrant>, Cursor), Error> {
+    let jitter = request.client().shared.rng.fraction() / 2.0;
+    tokio::time::sleep(pause.mul_f64(1.0 - jitter)).await;
+    read_earlier(request, lock).await
+}
+
+/// Returns the earlier grants, sorted by token.
+async fn read_earlier(
+    request: &SideRequest,
+    lock: &HeldLock,
+) -> Result<(Vec<LiveGrant>, Cursor), Error> {
+    let (mut grants, cursor) = request.read(request.other_side()).await?;
+    // A cluster that has replaced the grant's own knows no earlier grants. The renewer may not have noticed it yet.
+    let lowest_token = *request.client().shared.lowest_token.borrow();
+    if lock.token().value().get() < lowest_token {
+        lock.lease.mark_lost(LossReason::Unknown);
+    }
+    grants.retain(|grant| grant.token < lock.token());
+    grants.sort_by_key(|grant| grant.token);
+    Ok((grants, cursor))
+}
+
+/// Renews the grant, and marks `lock` as lost if the grant has ended.
+async fn confirm(request: &SideRequest, lock: &HeldLock) -> Result<(), Error> {
+    let (client, renewals) = (request.client(), [lock.grant().renewal()]);
+    let outcomes = retry_until(client, request.deadline, || client.renew(&renewals)).await?;
+    match outcomes[0] {
+        RenewOutcome::Renewed { .. } => {}
+        RenewOutcome::Ended(ended) => lock.lease.mark_lost(LossReason::Ended(ended.how)),
+        RenewOutcome::Unknown => lock.lease.mark_lost(LossReason::Unknown),
+    }
+    Ok(())
+}
