@@ -225,9 +225,7 @@ fn run(cli: Cli) -> exit::CommandResult {
         Command::Release(args) => caller::run(connection, |caller| release::run(args, caller)),
         Command::Detach(args) => caller::run(connection, |caller| detach::run(args, caller)),
         Command::Resume(args) => caller::run(connection, |caller| resume::run(args, caller)),
-        Command::Inspect(args) => caller::run(connection, |caller| {
-            inspect::run(args, caller, connection.ca.is_some())
-        }),
+        Command::Inspect(args) => caller::run(connection, |caller| inspect::run(args, caller)),
         Command::List(args) => caller::run(connection, |caller| list::run(args, caller)),
         Command::History(args) => history::run(args, connection),
         Command::Watch(args) => caller::run(connection, |caller| watch::run(args, caller)),

@@ -45,6 +45,7 @@ mod required_fences;
 mod sample_configs;
 mod secured_node;
 mod security_warnings;
+mod shared_locks;
 mod single_calls;
 mod slewed_clock;
 mod tickets;

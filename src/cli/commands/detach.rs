@@ -15,6 +15,7 @@ use crate::session::caller::{Caller, NextStep};
 use crate::session::grant_notes::GrantNotes;
 use crate::session::holder;
 use crate::session::outer_hold::is_held_by_outer;
+use crate::session::shared_lock;
 use crate::session::target_grant::{ActionJson, REPEAT_ADVICE, TargetGrant};
 use crate::text::duration::{self, millis};
 
@@ -52,8 +53,13 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     if env::var_os("FENCEPOST_HOLD").is_some() && is_held_by_outer(resource, token) {
         let message =
             "this grant belongs to `fencepost hold`, which releases it when its command ends";
-        return Err(Failure::new(USAGE, message)
-            .hint("Take the lock with `fencepost acquire` or `fencepost resume` instead."));
+        let hint = match shared_lock::lock_of(resource) {
+            Some(_) => {
+                "A shared lock cannot move, because a new token would lose its position in the order."
+            }
+            None => "Take the lock with `fencepost acquire` or `fencepost resume` instead.",
+        };
+        return Err(Failure::new(USAGE, message).hint(hint));
     }
     let (holder, note) = args.holder.for_grant(client, resource, token).await;
     let renewal = Renewal {

@@ -5,8 +5,10 @@ use std::time::Duration;
 use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 
+use crate::output::console;
 use crate::output::exit::{self, Failure, REFUSED, UNAVAILABLE};
 use crate::session::caller::{Caller, NextStep};
+use crate::session::shared_lock;
 use crate::text::duration;
 use crate::text::shell::quote;
 
@@ -14,6 +16,9 @@ use crate::text::shell::quote;
 #[command(after_help = "\
 A resource is free when it has no holder and no waiters. This command does not acquire it, so another client \
 may have it again when the command returns. To get the resource yourself, use `fencepost acquire --wait`.
+
+A shared lock of the same name is another lock, and only causes a warning. To wait for its holders, use \
+`fencepost hold --exclusive` with --wait.
 
 Once the cluster has answered, the command keeps waiting through elections and outages. Exit code 3: the \
 resource was not free within the given time. Exit code 4: the cluster did not answer.
@@ -31,6 +36,9 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+    shared_lock::warn_if_in_use(&caller, std::slice::from_ref(&args.resource), |warning| {
+        let _ = console::warn([warning]);
+    });
     // Without a response of the cluster it is unknown whether the resource was free.
     let mut answered = false;
     let free = async {

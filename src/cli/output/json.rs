@@ -89,6 +89,18 @@ impl<'a> LeftJson<'a> {
             holder: HolderJson::new(grant),
         }
     }
+
+    /// A wait for the other side of a shared lock, where `held` was still ahead at the end.
+    pub(crate) fn behind(resource: &'a str, held: &HeldBy) -> Self {
+        Self {
+            holder: HolderJson {
+                held_by: held.holder.as_ref().map(ToString::to_string),
+                token: held.token.map(|token| token.to_string()),
+                remaining_ms: Some(millis(held.remaining)),
+            },
+            ..Self::new(resource, LeftHow::WaitedOut, None)
+        }
+    }
 }
 
 /// The fields that name a holder. They are null if it is not known.

@@ -68,6 +68,7 @@ pub(crate) struct Caller {
     pub(crate) output: OutputFormat,
     /// The node in `--endpoints`, if there is exactly one.
     pub(crate) only_node: Option<Address>,
+    pub(crate) has_tls: bool,
 }
 
 impl Caller {
@@ -113,6 +114,7 @@ impl Caller {
             client,
             output: options.output,
             only_node,
+            has_tls: options.ca.is_some(),
         })
     }
 

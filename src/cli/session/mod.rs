@@ -8,6 +8,7 @@
 //! - To take a lock: [`holder`] names the holder, [`queue`] waits for its turn, and [`granted`] prints the grant.
 //! - To take the lock of another process: [`tickets`].
 //! - To recognize a grant of the enclosing `hold`: [`outer_hold`].
+//! - To recognize a shared lock: [`shared_lock`].
 //! - To act on a grant later: [`grant_notes`] remembers its holder, and [`target_grant`] reports the outcome.
 //! - To judge the cluster: [`quorum`] reads one status, [`answers`] asks every node, and [`health`] finds how many
 //!   failures the cluster survives. `readiness` asks only the node on this machine.
@@ -27,6 +28,7 @@ pub(crate) mod queue;
 pub(crate) mod quorum;
 #[cfg(feature = "node")]
 pub(crate) mod readiness;
+pub(crate) mod shared_lock;
 pub(crate) mod target_grant;
 pub(crate) mod tickets;
 

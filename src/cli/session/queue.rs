@@ -10,6 +10,7 @@ use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
 
 use super::caller::Caller;
+use super::shared_lock::{SharedGrants, Side};
 use crate::os::stop_signals::StopSignals;
 use crate::output::exit::Failure;
 use crate::output::{OutputFormat, console};
@@ -140,6 +141,39 @@ pub(crate) async fn print_slot_holders(caller: &Caller, name: &ResourceName) -> 
     std::future::pending().await
 }
 
+/// Prints which holders of the shared lock `name` are ahead of a caller of `side`, whenever this changes, if a person
+/// reads the messages.
+pub(crate) async fn print_holders_ahead(
+    caller: &Caller,
+    name: &ResourceName,
+    side: Side,
+) -> Infallible {
+    let mut progress = console::ProgressLine::default();
+    while is_interactive(caller) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let SharedGrants {
+            exclusive,
+            mut shared,
+        } = find_shared_grants(caller, name).await;
+        if let Some(exclusive) = &exclusive {
+            shared.retain(|grant| side == Side::Exclusive && grant.token < exclusive.token);
+        }
+        let ahead = match (shared.as_slice(), exclusive) {
+            ([], None) => continue,
+            ([], Some(grant)) => format!("the exclusive holder {}", grant.holder),
+            ([only], _) => format!("the shared holder {}", only.holder),
+            ([oldest, ..], _) => format!(
+                "{} shared holders; the oldest is {}",
+                shared.len(),
+                oldest.holder
+            ),
+        };
+        let name = quote(name.as_str());
+        progress.show(format!("Waiting for {name} behind {ahead}."));
+    }
+    std::future::pending().await
+}
+
 /// Returns the current grant of `resource`; `None` if it is free, or if the cluster does not say so in time.
 pub(crate) async fn find_holder(caller: &Caller, resource: &ResourceName) -> Option<LiveGrant> {
     let inspection = tokio::time::timeout(LOOKUP_TIMEOUT, caller.client.inspect(resource));
@@ -151,6 +185,14 @@ pub(crate) async fn find_slot_holders(caller: &Caller, name: &ResourceName) -> V
     match tokio::time::timeout(LOOKUP_TIMEOUT, list_slot_holders(caller, name)).await {
         Ok(Ok(holders)) => holders,
         _ => Vec::new(),
+    }
+}
+
+/// As [`find_holder`], for both sides of the shared lock `name`.
+pub(crate) async fn find_shared_grants(caller: &Caller, name: &ResourceName) -> SharedGrants {
+    match tokio::time::timeout(LOOKUP_TIMEOUT, SharedGrants::read(&caller.client, name)).await {
+        Ok(Ok(grants)) => grants,
+        _ => SharedGrants::default(),
     }
 }
 

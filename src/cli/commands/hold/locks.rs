@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fencepost::{BootInstant, HeldLock, LockLost};
+use fencepost_core::{limits::ISSUER_NAME_CHARS_MAX, resource::ResourceName, sequencer::Sequencer};
 use futures_util::future::select_all;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -21,19 +22,21 @@ pub(super) enum Locks {
     Single(HeldLock),
     /// Sorted by resource, and not empty. It has one lock if all names were the same.
     Several(Vec<HeldLock>),
+    /// The exclusive side of a shared lock, with its token for the marks of both sides.
+    Exclusive(HeldLock, Vec<Sequencer>),
 }
 
 impl Locks {
     pub(super) fn all(&self) -> &[HeldLock] {
         match self {
-            Self::Single(lock) => std::slice::from_ref(lock),
+            Self::Single(lock) | Self::Exclusive(lock, _) => std::slice::from_ref(lock),
             Self::Several(locks) => locks,
         }
     }
 
     pub(super) fn into_vec(self) -> Vec<HeldLock> {
         match self {
-            Self::Single(lock) => vec![lock],
+            Self::Single(lock) | Self::Exclusive(lock, _) => vec![lock],
             Self::Several(locks) => locks,
         }
     }
@@ -54,18 +57,13 @@ impl Locks {
                     sequencer.resource.as_str().to_owned(),
                     sequencer.token.to_string(),
                     sequencer.issuer.as_str().to_owned(),
-                    sequencer_json(lock).to_string(),
+                    sequencer_json(sequencer).to_string(),
                 ];
                 command.envs(SINGLE_VARIABLES.into_iter().zip(values));
                 command.env_remove(SEVERAL_VARIABLE);
             }
-            Self::Several(locks) => {
-                let sequencers: Value = locks.iter().map(sequencer_json).collect();
-                command.env(SEVERAL_VARIABLE, sequencers.to_string());
-                for name in SINGLE_VARIABLES {
-                    command.env_remove(name);
-                }
-            }
+            Self::Several(locks) => export_several(locks.iter().map(HeldLock::sequencer), command),
+            Self::Exclusive(_, sequencers) => export_several(sequencers.iter(), command),
         }
     }
 
@@ -106,8 +104,25 @@ impl Locks {
     }
 }
 
-fn sequencer_json(lock: &HeldLock) -> Value {
-    let sequencer = lock.sequencer();
+fn export_several<'a>(sequencers: impl Iterator<Item = &'a Sequencer>, command: &mut Command) {
+    let sequencers: Value = sequencers.map(sequencer_json).collect();
+    command.env(SEVERAL_VARIABLE, sequencers.to_string());
+    for name in SINGLE_VARIABLES {
+        command.env_remove(name);
+    }
+}
+
+/// The size of the variable for `resources` in the environment. Before the first call, the token and the issuer are
+/// unknown, so this assumes the longest token, and the longest issuer in ASCII.
+pub(super) fn variable_bytes(resources: &[ResourceName]) -> usize {
+    let (issuer, token) = ("i".repeat(ISSUER_NAME_CHARS_MAX), i64::MAX.to_string());
+    let entry =
+        |name: &ResourceName| json!({"issuer": issuer, "resource": name.as_str(), "token": token});
+    let sequencers: Value = resources.iter().map(entry).collect();
+    format!("{SEVERAL_VARIABLE}={sequencers}\0").len()
+}
+
+fn sequencer_json(sequencer: &Sequencer) -> Value {
     json!({
         "issuer": sequencer.issuer.as_str(),
         "resource": sequencer.resource.as_str(),

@@ -1,4 +1,4 @@
-//! `fencepost hold`: runs a command while holding a resource, several, or a slot of a semaphore.
+//! `fencepost hold`: runs a command while holding a resource, several, a slot of a semaphore, or a shared lock.
 //!
 //! Three processes take part. This process acquires, renews and waits. The command runs in its own process
 //! group; Linux kills it when this process ends ([`exec`]), and this process ends the whole group before
@@ -23,6 +23,7 @@ mod process_tag;
 mod relay;
 mod request;
 mod runnable;
+mod shared_lock;
 mod signals;
 mod stop_warning;
 mod supervisor;
@@ -47,6 +48,7 @@ use terminal::Terminal;
 use crate::output::console;
 use crate::output::exit::{self, Failure, HOLD_FAILED, HOLD_UNAVAILABLE, NOT_HELD};
 use crate::session::caller::{self, Caller};
+use crate::session::shared_lock::Side;
 use crate::session::{connection, tickets};
 use crate::text::duration;
 
@@ -64,6 +66,14 @@ FENCEPOST_SEQUENCERS instead of the variables above.
 
 With --slots N, the resource is a semaphore, and up to N commands run at once. Each command holds one slot, such \
 as RESOURCE/slots/0. Its token protects against earlier holders of that slot, but not against the other slots.
+
+With --shared or --exclusive, the resource is a shared lock: up to 256 commands with --shared run together, and \
+one with --exclusive runs alone. An exclusive command that waits keeps later shared ones out, so give both \
+sides a --wait. Unlike in flock, a hold without these options takes another lock, which excludes neither side.
+
+A shared command gets the usual variables for a slot, such as RESOURCE/shared/7. An exclusive command gets only \
+FENCEPOST_SEQUENCERS, with 257 entries. It presents all of them in each transaction, so that the database refuses \
+a paused holder of either side. docs/command-line.md has a script for this.
 
 With --resume, the command takes over a lock from another process, and gets a new token. That process creates \
 the ticket with `fencepost detach` or a client library. If several processes resume the same ticket, at most one \
@@ -103,6 +113,8 @@ Examples:
   fencepost hold nightly-report --at-least 5m --at-most 2h --conflict-exit-code 0 -- ./run-report   # from cron
   fencepost hold accounts/3 accounts/7 --wait 1m -- ./transfer
   fencepost hold encoders --slots 3 --wait 1h -- ./encode film.mkv
+  fencepost hold catalog --shared --wait 10m -- ./upload
+  fencepost hold catalog --exclusive --wait 10m -- ./collect
   fencepost hold --resume \"$TICKET\" -- ./rebuild
   fencepost hold --resume - -- ./rebuild < ticket   # also works through ssh
   fencepost hold db-migration --ttl 10s -- sh -c 'migrate --token \"$FENCEPOST_TOKEN\"'";
@@ -128,6 +140,15 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", conflicts_with = "take_over")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=64), allow_negative_numbers = true)]
     slots: Option<u32>,
+
+    /// Run together with other commands that use --shared, but not with one that uses --exclusive; the name has
+    /// at most 149 characters
+    #[arg(long, conflicts_with = "exclusive")]
+    shared: bool,
+
+    /// Run alone among the commands that use --shared or --exclusive; a hold without either is another lock
+    #[arg(long)]
+    exclusive: bool,
 
     /// Name of the holder, to which a random suffix is added, so that commands with the same name exclude each
     /// other [default: user@host:pid]
@@ -188,6 +209,19 @@ impl Args {
         self.resources.first().zip(self.slots)
     }
 
+    fn side(&self) -> Option<Side> {
+        match (self.shared, self.exclusive) {
+            (true, _) => Some(Side::Shared),
+            (_, true) => Some(Side::Exclusive),
+            _ => None,
+        }
+    }
+
+    /// The name of the shared lock and the side, if the command holds one.
+    fn shared_lock(&self) -> Option<(&ResourceName, Side)> {
+        self.resources.first().zip(self.side())
+    }
+
     /// The TTL of the lease. It covers `--at-least` from the start, in case this machine crashes.
     fn lease(&self) -> Ttl {
         let ttl = self.ttl.unwrap_or(maximum::default_ttl(self.at_most));
@@ -227,6 +261,7 @@ pub(crate) fn run_helper(args: HelperArgs) -> exit::CommandResult {
 }
 
 pub(crate) fn run(mut args: Args, connection: &connection::Options) -> exit::CommandResult {
+    shared_lock::check(&args)?;
     // Standard input may block, so this comes before the signals are caught.
     args.resume = read_ticket(&args).map_err(|failure| failure.map_code(|_| HOLD_FAILED))?;
     let terminal = Terminal::open();
@@ -384,6 +419,11 @@ fn grace(args: &Args) -> Result<Duration, Failure> {
 /// Prints the warning on another thread, so that a full pipe cannot delay the renewals.
 fn print_slew(slew: Slew) {
     let _ = std::thread::Builder::new().spawn(move || print_notice(&slew.to_string()));
+}
+
+/// Uses another thread for the same reason as [`print_slew`].
+fn print_warning(warning: String) {
+    let _ = std::thread::Builder::new().spawn(move || console::warn([warning]));
 }
 
 /// Prints a message on standard error, because standard output belongs to the command.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fencepost::{Client, HeldBy, HoldError, ResumeError, TicketRefusedReason};
+use fencepost::{Client, ErrorKind, HeldBy, HoldError, ResumeError, TicketRefusedReason};
 use fencepost_core::{
     grant::LeftHow,
     resource::{Holder, ResourceName},
@@ -11,11 +11,12 @@ use fencepost_core::{
 use serde::Serialize;
 
 use super::locks::Locks;
-use super::{Args, print_notice};
+use super::{Args, print_notice, print_warning, shared_lock};
 use crate::output::exit::{self, Failure, NOT_HELD};
 use crate::output::json::{HeldJson, HolderJson, LeftJson};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::outer_hold::is_held_by_outer;
+use crate::session::shared_lock::{Side, is_inside, warn_if_in_use};
 use crate::session::{queue, tickets};
 use crate::text::duration;
 use crate::text::shell::quote;
@@ -34,20 +35,30 @@ pub(super) async fn acquire(
         return resume(ticket, args, caller).await;
     }
     let holder = args.holder(&caller.client);
-    let result = match args.semaphore() {
-        Some((name, slots)) => tokio::select! {
+    let result = match (args.shared_lock(), args.semaphore()) {
+        (Some((name, side)), _) => tokio::select! {
+            result = shared_lock::acquire(name, side, args, &caller.client) => result,
+            never = queue::print_holders_ahead(caller, name, side), if args.wait.is_some() => match never {},
+        },
+        (None, Some((name, slots))) => tokio::select! {
             result = acquire_slot(name, slots, args, &caller.client) => result,
             never = queue::print_slot_holders(caller, name), if args.wait.is_some() => match never {},
         },
-        None => tokio::select! {
-            result = acquire_as(&holder, args, &caller.client) => result,
-            never = queue::print_position(caller, &args.resources, &holder), if args.wait.is_some() => {
-                match never {}
+        (None, None) => {
+            warn_if_in_use(caller, &args.resources, print_warning);
+            tokio::select! {
+                result = acquire_as(&holder, args, &caller.client) => result,
+                never = queue::print_position(caller, &args.resources, &holder), if args.wait.is_some() => {
+                    match never {}
+                }
             }
-        },
+        }
     };
     let refused = match result {
         Ok(locks) => return Ok(Ok(locks)),
+        Err(HoldError::HeldByOther { resource, by }) if args.side().is_some() => {
+            refuse_behind(args, caller, &resource, &by)
+        }
         Err(HoldError::HeldByOther { resource, by }) => {
             refuse_held(args, caller, &resource, &by).await
         }
@@ -56,7 +67,12 @@ pub(super) async fn acquire(
         }
         Err(ended @ HoldError::Ended { .. }) => Failure::new(NOT_HELD, ended).hint(DID_NOT_RUN),
         Err(HoldError::Failed(error)) => {
-            caller.withdraw_interrupted().await;
+            if args.side().is_some() && *error.kind() == ErrorKind::Denied {
+                // The read of the other side follows the grant, which would block that side for its TTL.
+                caller.finish(Duration::MAX).await;
+            } else {
+                caller.withdraw_interrupted().await;
+            }
             let next = NextStep::repeat(format!(
                 "{DID_NOT_RUN} If the request takes effect after all, the resource is locked for {}. Then try again:",
                 duration::human(args.lease().as_duration())
@@ -64,7 +80,7 @@ pub(super) async fn acquire(
             return Err(caller.report_error(&error, &next));
         }
     };
-    // A hold of several resources may still be releasing the earlier ones.
+    // A hold of several resources or of a shared lock may still be releasing its grants.
     caller.finish(Duration::MAX).await;
     Ok(Err(refused))
 }
@@ -179,6 +195,25 @@ async fn refuse_held(
     conflict(args, caller.refuse(failure, &json))
 }
 
+/// Reports the holder of the shared lock `name` that is still ahead. That holder may itself be waiting.
+fn refuse_behind(args: &Args, caller: &Caller, name: &ResourceName, by: &HeldBy) -> Failure {
+    let lock = quote(name.as_str());
+    let holder = by.holder.as_ref().map_or("another holder", Holder::as_str);
+    let refused = if args.wait.is_some() {
+        let message = format!("{lock} did not become free in time: it is held by {holder}");
+        let failure = Failure::new(NOT_HELD, message).hint(DID_NOT_RUN);
+        let json = LeftJson::behind(name.as_str(), by);
+        caller.refuse(explain_shared(failure, name), &json)
+    } else {
+        let failure = Failure::new(NOT_HELD, format!("{lock} is held by {holder}")).hint(
+            format_args!("{DID_NOT_RUN} Use --wait to wait for the lock."),
+        );
+        let json = HeldJson::new(name.as_str(), by);
+        caller.refuse(explain_shared(failure, name), &json)
+    };
+    conflict(args, refused)
+}
+
 async fn refuse_queued(
     args: &Args,
     caller: &Caller,
@@ -196,11 +231,21 @@ async fn refuse_queued(
         return refused.err().unwrap_or_else(|| Failure::silent(NOT_HELD));
     }
     if args.slots.is_none() {
-        let holder = queue::find_holder(caller, resource).await;
+        let holder = match args.side() {
+            None => queue::find_holder(caller, resource).await,
+            Some(Side::Exclusive) => queue::find_shared_grants(caller, resource).await.exclusive,
+            Some(Side::Shared) => {
+                let grants = queue::find_shared_grants(caller, resource).await;
+                grants.shared.into_iter().next()
+            }
+        };
         let held_by = queue::held_by(holder.as_ref());
         let message = format!("{name} did not become free in time{held_by}");
         let failure = Failure::new(NOT_HELD, message).hint(DID_NOT_RUN);
-        let failure = explain_nesting(failure, resource, holder.as_ref().map(|grant| grant.token));
+        let failure = match args.side() {
+            Some(_) => explain_shared(failure, resource),
+            None => explain_nesting(failure, resource, holder.as_ref().map(|grant| grant.token)),
+        };
         return conflict(args, caller.refuse(failure, &left(holder.as_ref())));
     }
     let holders = queue::find_slot_holders(caller, resource).await;
@@ -227,6 +272,15 @@ fn explain_nesting(failure: Failure, resource: &ResourceName, token: Option<Toke
         "An outer `fencepost hold` already holds {}; holds are not reentrant.",
         quote(resource.as_str())
     ))
+}
+
+/// Adds the next step to a refusal of the shared lock `name`.
+fn explain_shared(failure: Failure, name: &ResourceName) -> Failure {
+    let lock = quote(name.as_str());
+    failure.hint(match is_inside(name) {
+        true => format!("An outer `fencepost hold` already holds {lock}; holds are not reentrant, and cannot change sides."),
+        false => format!("`fencepost inspect {lock}` shows who works and who waits."),
+    })
 }
 
 /// The failure if another holder has the resource. Scripts that expect this choose its code, and want no message.

@@ -28,6 +28,9 @@ The mark is in .FILE.fencepost-mark, and ties the file to one resource and one i
 stale writers, so add .*.fencepost-* to .gitignore. This is for the processes of one machine, not for network \
 file systems. docs/guards/files.md has more.
 
+A file fences only one side of a shared lock. If only exclusive holders write it, pass \
+`--resource NAME/exclusive`. Shared holders need an ordinary lock for the file.
+
 Exit codes: 0 replaced, and on disk; 5 replaced, but perhaps not on disk. Not replaced: 1 unexpected error; 2 \
 usage; 3 refused; 4 the file stayed locked for 10 s; 126 or 127 the command cannot be run. If the command fails, \
 the file is not replaced, and the exit code is the command's, which can equal one of these.

@@ -2,11 +2,15 @@
 
 use std::{env, fmt::Display, str::FromStr};
 
+use fencepost::SharedLockNames;
 use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_core::{sequencer::Sequencer, token::TokenValue};
 use serde_json::Value;
 
+use crate::output::console;
 use crate::output::exit::{Failure, USAGE};
+use crate::session::shared_lock::{self, Side};
+use crate::text::shell::quote;
 
 const SEVERAL_VARIABLE: &str = "FENCEPOST_SEQUENCERS";
 
@@ -34,18 +38,56 @@ impl TokenArgs {
                 token,
             });
         }
-        let held = held_locks()?;
+        let mut held = held_locks()?;
+        if let Some(exclusive) = exclusive_resource(&held) {
+            if resource != Some(&exclusive) {
+                return Err(one_side_only(&exclusive));
+            }
+            held.retain(|lock| lock.resource == exclusive);
+        }
         let mut matching = held.iter().filter(|lock| {
             issuer.is_none_or(|name| *name == lock.issuer)
                 && resource.is_none_or(|name| *name == lock.resource)
         });
         let problem = match (matching.next(), matching.next()) {
-            (Some(lock), None) => return Ok(lock.clone()),
+            (Some(lock), None) => {
+                warn_if_slot(&lock.resource);
+                return Ok(lock.clone());
+            }
             (Some(_), Some(_)) => "`hold` has several locks: select one with --resource",
             (None, _) => "no lock of `hold` matches --resource and --issuer",
         };
         let held: Vec<_> = held.iter().map(Sequencer::to_string).collect();
         Err(Failure::new(USAGE, problem).hint(format!("It holds {}.", held.join(", "))))
+    }
+}
+
+/// Returns `NAME/exclusive` if these are the fences of `hold NAME --exclusive`.
+fn exclusive_resource(held: &[Sequencer]) -> Option<ResourceName> {
+    let (name, _) = shared_lock::lock_of(&held.first()?.resource)?;
+    let names = SharedLockNames::new(&name).ok()?;
+    let resources = held.iter().map(|lock| lock.resource.clone());
+    resources.eq(names.all()).then(|| names.exclusive())
+}
+
+fn one_side_only(exclusive: &ResourceName) -> Failure {
+    let message = "a file has one mark, so it fences only one side of a shared lock";
+    Failure::new(USAGE, message)
+        .hint("To refuse stale holders of both sides, use a fenced transaction in a database.")
+        .hint(format_args!(
+            "If only exclusive holders write this file, add --resource {}",
+            quote(exclusive.as_str())
+        ))
+}
+
+/// This is no error, because an ordinary lock may have the name of a slot.
+fn warn_if_slot(resource: &ResourceName) {
+    if let Some((_, Side::Shared)) = shared_lock::lock_of(resource) {
+        let _ = console::warn([format!(
+            "a file fences only one side of a shared lock, and here only the slot {}\n  \
+             It refuses all other slots and the exclusive holder. Hold an ordinary lock for the file.",
+            quote(resource.as_str())
+        )]);
     }
 }
 

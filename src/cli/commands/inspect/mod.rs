@@ -1,18 +1,21 @@
 //! `fencepost inspect`: shows who holds a resource, and who waits for it.
 
+mod shared_lock;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fencepost::{CallerIdentity, Client, Error, LiveGrant, Waiter};
 use fencepost_core::resource::ResourceName;
 use serde::Serialize;
+use shared_lock::{SharedLock, SharedLockJson};
 
 use crate::output::json::GrantJson;
 use crate::output::table::{Align, Columns};
-use crate::output::{OutputFormat, exit};
+use crate::output::{OutputFormat, console, exit};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::page_size;
-use crate::session::permissions::readable;
+use crate::session::permissions::{self, may_read};
 use crate::session::queue::{find_slot_holders, list_slot_holders, slot_held_by};
 use crate::text::duration::{self, millis};
 use crate::text::shell::quote;
@@ -22,6 +25,9 @@ use crate::text::time::utc;
 #[command(after_help = "\
 The read is linearizable: it reflects every change that the cluster confirmed before this command started. The \
 exit code is 0 whether the resource is held or free.
+
+If a shared lock of this name is in use, the command also shows who works and who waits on its two sides. This \
+takes several reads, and needs the right to read RESOURCE/.
 
 A lock that was passed to another process with a ticket keeps the name of its first holder. So the lock may \
 still be in use although the process in that name has exited: check whether its lease is still being renewed.
@@ -42,32 +48,27 @@ struct InspectedLock {
     now_unix_ms: Option<u64>,
 }
 
-pub(crate) async fn run(args: Args, caller: Caller, has_tls: bool) -> exit::CommandResult {
+pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let report = |error| caller.report_error(&error, &NextStep::none());
     let is_human = caller.output == OutputFormat::Human;
-    // The rights decide what to ask for, because a denied call would appear in the audit log. Access control needs TLS.
-    let identity = match has_tls && is_human {
-        true => caller.client.who_am_i().await.map_err(report)?,
-        false => None,
-    };
+    // The rights decide what to ask for.
+    let identity = permissions::identity(&caller.client, caller.has_tls).await;
+    let identity = identity.map_err(report)?;
     let name = &args.resource;
     let shows_slots = is_human && may_read(identity.as_ref(), &format!("{name}/slots/"));
     if shows_slots && !may_read(identity.as_ref(), name.as_str()) {
         let holders = list_slot_holders(&caller, name).await.map_err(report)?;
-        let note = semaphore_note(name, &holders);
-        let text = format!(
-            "You may not read {} itself.\n\n{}",
-            quote(name.as_str()),
-            note.as_deref()
-                .unwrap_or("If it is a semaphore, all its slots are free.")
-        );
-        return caller.print(&text, &());
+        let shared = find_shared_lock(&caller.client, identity.as_ref(), name).await;
+        let mut notes: Vec<_> = shared.iter().map(|shared| shared.text(name)).collect();
+        notes.extend(semaphore_note(name, &holders));
+        if notes.is_empty() {
+            notes.push("If it is a semaphore, all its slots are free.".to_owned());
+        }
+        let (name, notes) = (quote(name.as_str()), notes.join("\n\n"));
+        return caller.print(&format!("You may not read {name} itself.\n\n{notes}"), &());
     }
-    let lock = match describe(&caller.client, &args.resource).await {
-        Err(error) if error.is_unsupported() => inspect(&caller.client, &args.resource).await,
-        lock => lock,
-    };
-    let lock = lock.map_err(report)?;
+    let lock = read_lock(&caller.client, name).await.map_err(report)?;
+    let shared = find_shared_lock(&caller.client, identity.as_ref(), name).await;
     let waiters = lock.waiters.as_ref();
     let json = InspectJson {
         resource: args.resource.as_str(),
@@ -75,8 +76,12 @@ pub(crate) async fn run(args: Args, caller: Caller, has_tls: bool) -> exit::Comm
         queue: lock.queue,
         grant: lock.grant.as_ref().map(GrantJson::new),
         waiters: waiters.map(|waiters| waiters.iter().map(WaiterJson::new).collect()),
+        shared_lock: shared.as_ref().map(SharedLock::json),
     };
-    let summary = lock.summary(&args.resource);
+    let mut summary = lock.summary(name);
+    if let Some(shared) = &shared {
+        summary = format!("{}\n\nThe ordinary lock {summary}", shared.text(name));
+    }
     let mut details = lock.queue_table();
     if lock.grant.is_none() && shows_slots {
         let holders = find_slot_holders(&caller, name).await;
@@ -85,10 +90,26 @@ pub(crate) async fn run(args: Args, caller: Caller, has_tls: bool) -> exit::Comm
     caller.print(&format!("{summary}\n\n{details}"), &json)
 }
 
-fn may_read(identity: Option<&CallerIdentity>, name: &str) -> bool {
-    let covers = |scope: &str| scope == name || (scope.ends_with('/') && name.starts_with(scope));
-    let scopes = identity.and_then(readable);
-    scopes.is_none_or(|scopes| scopes.into_iter().any(covers))
+/// Reads the shared lock `name`, if the caller may. A failure is only a warning, because the exit code is about the
+/// resource itself.
+async fn find_shared_lock(
+    client: &Client,
+    identity: Option<&CallerIdentity>,
+    name: &ResourceName,
+) -> Option<SharedLock> {
+    if !may_read(identity, &format!("{name}/")) {
+        return None;
+    }
+    match SharedLock::read(client, name).await {
+        Ok(lock) => lock,
+        Err(error) => {
+            let name = quote(name.as_str());
+            let _ = console::warn([format!(
+                "cannot tell whether {name} is a shared lock: {error}"
+            )]);
+            None
+        }
+    }
 }
 
 /// Describes the semaphore `name` if it has holders. The resource with this name is free even if all slots are held.
@@ -101,6 +122,13 @@ fn semaphore_note(name: &ResourceName, holders: &[LiveGrant]) -> Option<String> 
             quote(&format!("{name}/slots/queue"))
         )
     })
+}
+
+async fn read_lock(client: &Client, resource: &ResourceName) -> Result<InspectedLock, Error> {
+    match describe(client, resource).await {
+        Err(error) if error.is_unsupported() => inspect(client, resource).await,
+        lock => lock,
+    }
 }
 
 async fn describe(client: &Client, resource: &ResourceName) -> Result<InspectedLock, Error> {
@@ -207,6 +235,8 @@ struct InspectJson<'a> {
     queue: u32,
     grant: Option<GrantJson<'a>>,
     waiters: Option<Vec<WaiterJson<'a>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shared_lock: Option<SharedLockJson<'a>>,
 }
 
 #[derive(Serialize)]

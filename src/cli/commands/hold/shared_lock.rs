@@ -1,0 +1,76 @@
+//! `--shared` and `--exclusive`: checks the other options, and acquires one side of a shared lock.
+
+use fencepost::{Client, HoldError, SharedLockNames};
+use fencepost_core::resource::ResourceName;
+
+use super::Args;
+use super::locks::{self, Locks};
+use crate::output::exit::{Failure, HOLD_FAILED};
+use crate::session::shared_lock::Side;
+
+/// Linux starts no program with a longer variable (`MAX_ARG_STRLEN`).
+const VARIABLE_BYTES_MAX: usize = 128 << 10;
+
+/// Refuses the arguments that a shared lock cannot honor. The conflicts of clap would give no reason.
+pub(super) fn check(args: &Args) -> Result<(), Failure> {
+    let Some(side) = args.side() else {
+        return Ok(());
+    };
+    let new_token = "a new token would lose its position in the order of the holders";
+    let (other, reason) = match args.resources.as_slice() {
+        _ if args.resume.is_some() => ("--resume", new_token),
+        _ if args.take_over => ("--take-over", new_token),
+        _ if args.slots.is_some() => ("--slots", "a shared lock always has 256 slots"),
+        _ if side == Side::Shared && args.at_least.is_some() => (
+            "--at-least",
+            "shared holders run together, so it would prevent no second run",
+        ),
+        [name] => return check_name(name, side),
+        _ => (
+            "several resources",
+            "each shared lock has its own order; take this lock first, and the others in a nested `hold`",
+        ),
+    };
+    let option = side.as_str();
+    let message = format!("--{option} cannot be used with {other}, because {reason}");
+    Err(Failure::new(HOLD_FAILED, message))
+}
+
+fn check_name(name: &ResourceName, side: Side) -> Result<(), Failure> {
+    let names = SharedLockNames::new(name).map_err(|error| Failure::new(HOLD_FAILED, error))?;
+    if side == Side::Exclusive && locks::variable_bytes(&names.all()) > VARIABLE_BYTES_MAX {
+        let message = format!(
+            "the name has {} bytes, so FENCEPOST_SEQUENCERS could exceed the limit of 128 KiB for a variable",
+            name.as_str().len()
+        );
+        return Err(Failure::new(HOLD_FAILED, message)
+            .hint("The variable repeats the name 257 times. Use a name of at most 300 bytes."));
+    }
+    Ok(())
+}
+
+pub(super) async fn acquire(
+    name: &ResourceName,
+    side: Side,
+    args: &Args,
+    client: &Client,
+) -> Result<Locks, HoldError> {
+    let (ttl, wait) = (args.lease(), args.wait.unwrap_or_default());
+    match side {
+        Side::Shared => {
+            let mut hold = client.hold_shared(name).ttl(ttl).wait(wait);
+            if let Some(holder) = &args.holder {
+                hold = hold.named(holder);
+            }
+            hold.await.map(Locks::Single)
+        }
+        Side::Exclusive => {
+            let mut hold = client.hold_exclusive(name).ttl(ttl).wait(wait);
+            if let Some(holder) = &args.holder {
+                hold = hold.named(holder);
+            }
+            let (lock, sequencers) = hold.await?.into_parts();
+            Ok(Locks::Exclusive(lock, sequencers))
+        }
+    }
+}

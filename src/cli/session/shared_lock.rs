@@ -1,0 +1,123 @@
+//! Recognizes a shared lock by its resources, and warns if a command uses its name for an ordinary lock.
+
+use fencepost::{Client, Error, LiveGrant, SharedLockNames};
+use fencepost_core::resource::ResourceName;
+use futures_util::future::try_join;
+
+use super::caller::Caller;
+use super::permissions::{self, may_read};
+use super::{outer_hold, page_size};
+use crate::text::shell::quote;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Side {
+    Shared,
+    Exclusive,
+}
+
+impl Side {
+    /// The word in options, tables and JSON.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Shared => "shared",
+            Self::Exclusive => "exclusive",
+        }
+    }
+}
+
+/// Returns the shared lock and the side that `resource` belongs to, judging by its name.
+pub(crate) fn lock_of(resource: &ResourceName) -> Option<(ResourceName, Side)> {
+    if let Some(name) = resource.as_str().strip_suffix("/exclusive") {
+        return Some((name.parse().ok()?, Side::Exclusive));
+    }
+    let (name, _) = resource.as_str().rsplit_once("/shared/")?;
+    let name: ResourceName = name.parse().ok()?;
+    SharedLockNames::new(&name).ok()?.slot_of(resource)?;
+    Some((name, Side::Shared))
+}
+
+/// Returns whether this process runs directly below a `hold` of either side of the shared lock `name`.
+pub(crate) fn is_inside(name: &ResourceName) -> bool {
+    let resources = outer_hold::resources();
+    let mut locks = resources.iter().filter_map(lock_of);
+    locks.any(|(lock, _)| lock == *name)
+}
+
+/// The grants of a shared lock, for messages. Their holders work, or wait for the other side.
+#[derive(Default)]
+pub(crate) struct SharedGrants {
+    pub(crate) exclusive: Option<LiveGrant>,
+    /// Sorted by token.
+    pub(crate) shared: Vec<LiveGrant>,
+}
+
+impl SharedGrants {
+    /// Takes one round trip. Its page has all slots, unless hundreds of other locks have their prefix.
+    pub(crate) async fn read(client: &Client, name: &ResourceName) -> Result<Self, Error> {
+        let names = SharedLockNames::new(name)?;
+        let (resource, prefix) = (names.exclusive(), names.slots_prefix());
+        let (mut first, slots) = try_join(
+            client.list(resource.as_str(), 1, None),
+            client.list(&prefix, page_size(), None),
+        )
+        .await?;
+        let exclusive = first.grants.pop().filter(|it| it.resource == resource);
+        let mut shared = slots.grants;
+        shared.retain(|grant| names.slot_of(&grant.resource).is_some());
+        shared.sort_by_key(|grant| grant.token);
+        Ok(Self { exclusive, shared })
+    }
+}
+
+/// Passes a warning to `print` for each of `resources` that is also the name of a shared lock in use.
+///
+/// This runs in the background and ignores errors, and the command does not wait for it. The runtime has one thread, so
+/// the command's next call still comes first, and sees why no node can be reached.
+pub(crate) fn warn_if_in_use(caller: &Caller, resources: &[ResourceName], print: fn(String)) {
+    let (client, has_tls) = (caller.client.clone(), caller.has_tls);
+    let mut resources = resources.to_vec();
+    resources.sort();
+    resources.dedup();
+    // A job that moves to a shared lock holds both on purpose.
+    resources.retain(|name| !is_inside(name));
+    tokio::spawn(async move {
+        let Ok(identity) = permissions::identity(&client, has_tls).await else {
+            return;
+        };
+        for name in resources {
+            if !may_read(identity.as_ref(), &format!("{name}/")) {
+                continue;
+            }
+            let grants = SharedGrants::read(&client, &name).await.unwrap_or_default();
+            if grants.exclusive.is_some() || !grants.shared.is_empty() {
+                let name = quote(name.as_str());
+                print(format!(
+                    "{name} is in use as a shared lock, but this command refers to the ordinary lock of that name\n  \
+                     These locks do not exclude each other. To wait for all holders of the shared lock, use \
+                     `fencepost hold {name} --exclusive` with --wait."
+                ));
+            }
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_257_resources_belong_to_a_shared_lock() {
+        for (resource, expected) in [
+            ("a/exclusive", Some(("a", Side::Exclusive))),
+            ("a/shared/1/shared/255", Some(("a/shared/1", Side::Shared))),
+            ("a/shared/256", None),
+            ("a/shared/01", None),
+            ("/exclusive", None),
+            ("a", None),
+        ] {
+            let lock = lock_of(&resource.parse().unwrap());
+            let found = lock.as_ref().map(|(name, side)| (name.as_str(), *side));
+            assert_eq!(found, expected, "{resource}");
+        }
+    }
+}

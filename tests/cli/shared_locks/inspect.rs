@@ -1,0 +1,73 @@
+//! `inspect` shows both sides of a shared lock.
+
+use fencepost_testing::fake::{Action, FakeNode, grant};
+use serde_json::{Value, json};
+use tonic::Status;
+
+use super::expect_with_node;
+use crate::fake_cluster::assert_says;
+use crate::fencepost;
+use crate::holding::node;
+
+#[tokio::test]
+async fn commands_run_in_the_order_that_inspect_shows() {
+    let script = r#"T=$(take shared/3 ann)
+        start() { fencepost hold $R --$1 -H $2 --wait 1m -- sh -c "echo $2 >>order" & }
+        start exclusive ben; has 'waiting  exclusive .* ben:'
+        start shared cat; has 'waiting  shared/.* cat:'
+        start exclusive dan; has 'queued   exclusive .* dan:'
+        fencepost hold $R/shared/3 -H eve --wait 1m -- true &
+        has 'queued   shared .* eve:'
+        has "working  shared/3 .* $T  ann"
+        has "^The ordinary lock $R is free"
+        fencepost inspect $R -o json | grep '"queued":.{"side":"exclusive","position":1,"holder":"dan:.*"shared".*"eve:'
+        test ! -e order
+        fencepost release $R/shared/3 $T --holder ann
+        wait
+        test "$(fencepost inspect $R)" = "$R is free."
+        echo $(cat order)"#;
+    expect_with_node(&[(script, 0, "ben cat dan")]).await;
+}
+
+fn holders(grants: &Value) -> Value {
+    let grants = grants.as_array().unwrap().iter();
+    grants.map(|grant| grant["holder"].clone()).collect()
+}
+
+#[tokio::test]
+async fn the_tokens_decide_who_works_and_the_other_fields_describe_the_ordinary_lock() {
+    let node = node().await;
+    for (token, working, waiting) in [
+        (3, json!(["gc"]), json!(["ann", "ben"])),
+        (5, json!(["ann"]), json!(["gc", "ben"])),
+        (7, json!(["ann", "ben"]), json!(["gc"])),
+    ] {
+        node.configure(|node| {
+            node.grants = vec![
+                grant("jobs/exclusive", "gc", token),
+                grant("jobs/shared/0", "ben", 6),
+                grant("jobs/shared/01", "stranger", 1),
+                grant("jobs/shared/255", "ann", 4),
+                grant("jobs/shared/256", "stranger", 2),
+            ];
+        });
+        let run = fencepost(&["inspect", "jobs", "-ojson", "--endpoints", &node.address]).await;
+        let mut printed = run.json();
+        let fields = printed.as_object_mut().unwrap();
+        let shared = fields.remove("shared_lock").unwrap();
+        assert_eq!(holders(&shared["working"]), working);
+        assert_eq!(holders(&shared["waiting"]), waiting);
+        let free =
+            json!({"resource": "jobs", "free": true, "queue": 0, "grant": null, "waiters": []});
+        assert_eq!((run.code, printed), (Some(0), free));
+    }
+}
+
+#[tokio::test]
+async fn a_failed_read_of_the_shared_lock_is_only_a_warning() {
+    let fail = || Action::ProxyStatus(Status::unimplemented(""));
+    let node = FakeNode::start_with("list", fail).await;
+    let run = fencepost(&["inspect", "jobs", "-ojson", "--endpoints", &node.address]).await;
+    assert_says(&run, 0, "cannot tell whether jobs is a shared lock");
+    assert_eq!(run.json()["free"], true);
+}
