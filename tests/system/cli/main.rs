@@ -39,6 +39,7 @@ mod refused_watch;
 mod revoke;
 mod scheduled_jobs;
 mod secured_cluster;
+mod shared_locks;
 mod shortest_ttl;
 mod stalled_nodes;
 mod terminal;

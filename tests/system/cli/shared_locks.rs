@@ -1,0 +1,101 @@
+//! Shared locks with other tools: the manual's script for `psql`, and the progress on a terminal.
+
+use std::fs;
+
+use fencepost_testing::{
+    binary, databases, markdown::blocks_in, nodes::Cluster, running::Running, scratch,
+};
+
+use crate::holding::expect_code;
+use crate::secured_node::expect;
+use crate::{finish, shell};
+
+const PAGE: &str = include_str!("../../../docs/command-line.md");
+
+/// `live SIDE NAME` writes NAME under the lock, and saves its variables. `late NAME` writes with them after the end of
+/// that hold, as a paused holder does.
+const FUNCTIONS: &str = r#"
+    live() {
+        fencepost hold "Bob's catalog" --$1 -- sh -c 'export -p | grep FENCEPOST_SEQ >$0.env; sh fenced.sh "$@"' $2 \
+            -c "INSERT INTO writes (name) VALUES ('$2')"
+    }
+    late() { . ./$1.env; sh fenced.sh -f late.sql; }"#;
+
+const SETUP: &str = r#"
+    fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers | psql -qX -v ON_ERROR_STOP=1 "$DB"
+    fencepost guard sql --dialect postgres --guard-table fencing_marks --fence-function | psql -qX -v ON_ERROR_STOP=1 "$DB"
+    psql -qX "$DB" -c 'CREATE TABLE writes (id serial, name text)'
+    echo "INSERT INTO writes (name) VALUES ('late');" >late.sql"#;
+
+#[tokio::test]
+async fn the_script_of_the_manual_refuses_a_stale_holder_of_each_side() {
+    let url = databases::postgres().fresh("shared_script").await;
+    let mut cluster = Cluster::new(1).await;
+    cluster.start_and_wait().await;
+    let directory = scratch::in_memory();
+    let script = blocks_in(PAGE, "sh fenced.sh")[0];
+    fs::write(directory.path().join("fenced.sh"), script).unwrap();
+    let start = format!(
+        "export DB='{url}' FENCEPOST_ENDPOINTS={} {FUNCTIONS}",
+        cluster.endpoints()
+    );
+    let stale = "stale fencing token";
+    let cases = [
+        (SETUP, 0, ""),
+        ("live shared ann; live exclusive ben", 0, ""),
+        ("late ann", 3, stale),
+        ("live shared cat", 0, ""),
+        ("late ben", 3, stale),
+        // A failed statement rolls the fence back, so both are in one transaction.
+        (
+            r#"! fencepost hold "Bob's catalog" --exclusive -- sh fenced.sh -c 'SELECT 1/0'"#,
+            0,
+            "division by zero",
+        ),
+        ("late cat", 0, ""),
+        (
+            r#"fencepost hold "Bob's catalog" --exclusive -- sh fenced.sh"#,
+            0,
+            "",
+        ),
+        ("late cat", 3, stale),
+        ("! sh fenced.sh -f late.sql", 0, "under fencepost hold"),
+        (
+            r#"echo writes: $(psql -AtX "$DB" -c 'SELECT name FROM writes ORDER BY id')."#,
+            0,
+            "writes: ann ben cat late.",
+        ),
+    ];
+    expect(directory.path(), &start, &cases).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_terminal_shows_which_holders_are_ahead() {
+    let mut cluster = Cluster::new(1).await;
+    cluster.start_and_wait().await;
+    let run = async |script: &str| {
+        let run = finish(&mut shell(&cluster, script)).await;
+        assert_eq!(run.code, Some(0), "{script}: {}", run.stderr);
+        run.stdout
+    };
+    let start = |options: &str| {
+        let line = format!("exec fencepost hold c {options} --wait 2m -- true");
+        let mut script = binary::shell("script");
+        script.args(["-qefc", &line, "/dev/null"]);
+        script.env("FENCEPOST_ENDPOINTS", cluster.endpoints());
+        Running::start_typed(script.env("SHELL", "/bin/sh"))
+    };
+    let ann = run("fencepost acquire c/shared/9 -H ann --ttl 10m -q").await;
+    let ben = run("fencepost acquire c/shared/1 -H ben --ttl 10m -q").await;
+    let mut exclusive = start("--exclusive -H cat");
+    exclusive.wait_for("Waiting for c behind 2 shared holders; the oldest is ann.");
+    run("until fencepost inspect c | grep cat: >/dev/null; do sleep 0.05; done").await;
+    let mut shared = start("--shared");
+    shared.wait_for("Waiting for c behind the exclusive holder cat:");
+
+    run(&format!("fencepost release -H ann c/shared/9 {ann}")).await;
+    exclusive.wait_for("Waiting for c behind the shared holder ben.");
+    run(&format!("fencepost release -H ben c/shared/1 {ben}")).await;
+    expect_code(exclusive, 0);
+    expect_code(shared, 0);
+}
