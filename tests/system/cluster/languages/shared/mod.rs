@@ -66,6 +66,7 @@ pub(super) async fn calls_for_shared_locks(language: Language) {
     reads::all_pages_count(fixture, calls).await;
     on_both_sides(|side| start::a_listener_hears_only_the_result(fixture, calls, side)).await;
     on_both_sides(|side| watches::an_event_alone_starts_the_work(fixture, calls, side)).await;
+    watches::any_reliance_on_a_read_needs_a_renewal(fixture, calls).await;
     on_both_sides(|side| watches::a_seen_expiry_starts_again(fixture, calls, side)).await;
     on_both_sides(|side| watches::an_unseen_expiry_starts_again(fixture, calls, side)).await;
     on_both_sides(|side| watches::reads_replace_a_faulty_watch(fixture, calls, side)).await;

@@ -179,3 +179,29 @@ pub(super) async fn reads_replace_a_faulty_watch(
     });
     join_all(steps).await;
 }
+
+/// A read shows the end of one earlier grant, and an event that of the last. The watch may lag behind the read.
+pub(super) async fn any_reliance_on_a_read_needs_a_renewal(
+    fixture: &Fixture,
+    calls: &ProxiedCalls,
+) {
+    meets_deadline("a read and then an event", async || {
+        let caller = Caller::blocked(fixture, Side::Exclusive).await;
+        let (first, prefix) = (format!("{}/shared/0", caller.name), caller.prefix());
+        fixture.occupy(&first).await;
+        calls.inject("Watch", &prefix, CallFault::Hold(Responses));
+        caller.request(LONG);
+        calls.wait_for(1, "Watch", &prefix).await;
+        fixture.vacate(&first).await;
+        // The second read shows that the first has ended.
+        wait_for_next_read(&caller, calls).await;
+        wait_for_next_read(&caller, calls).await;
+        calls.heal_only("Watch", &prefix);
+        caller.hand_over().await;
+        match caller.wait_for_grant().await.renewals {
+            0 => Err("it works without a renewal".into()),
+            _ => Ok(()),
+        }
+    })
+    .await;
+}
