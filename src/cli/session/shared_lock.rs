@@ -5,9 +5,15 @@ use fencepost_core::resource::ResourceName;
 use futures_util::future::try_join;
 
 use super::caller::Caller;
+use super::outer_hold;
 use super::permissions::{self, may_read};
-use super::{outer_hold, page_size};
 use crate::text::shell::quote;
+
+/// Each plain `hold` reads this many grants below its name, where thousands of ordinary locks may be.
+const SAMPLE_SIZE: u32 = 10;
+
+/// A page for all slots. A node weighs a list by the size that it asks for.
+pub(crate) const SLOTS_PAGE_SIZE: u32 = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Side {
@@ -36,11 +42,14 @@ pub(crate) fn lock_of(resource: &ResourceName) -> Option<(ResourceName, Side)> {
     Some((name, Side::Shared))
 }
 
+fn belongs_to(resource: &ResourceName, name: &ResourceName) -> bool {
+    lock_of(resource).is_some_and(|(lock, _)| lock == *name)
+}
+
 /// Returns whether this process runs directly below a `hold` of either side of the shared lock `name`.
 pub(crate) fn is_inside(name: &ResourceName) -> bool {
     let resources = outer_hold::resources();
-    let mut locks = resources.iter().filter_map(lock_of);
-    locks.any(|(lock, _)| lock == *name)
+    resources.iter().any(|it| belongs_to(it, name))
 }
 
 /// The grants of a shared lock, for messages. Their holders work, or wait for the other side.
@@ -52,13 +61,13 @@ pub(crate) struct SharedGrants {
 }
 
 impl SharedGrants {
-    /// Takes one round trip. Its page has all slots, unless hundreds of other locks have their prefix.
+    /// Takes one round trip. Its page has all slots, unless other locks have their prefix.
     pub(crate) async fn read(client: &Client, name: &ResourceName) -> Result<Self, Error> {
         let names = SharedLockNames::new(name)?;
         let (resource, prefix) = (names.exclusive(), names.slots_prefix());
         let (mut first, slots) = try_join(
             client.list(resource.as_str(), 1, None),
-            client.list(&prefix, page_size(), None),
+            client.list(&prefix, SLOTS_PAGE_SIZE, None),
         )
         .await?;
         let exclusive = first.grants.pop().filter(|it| it.resource == resource);
@@ -69,17 +78,29 @@ impl SharedGrants {
     }
 }
 
+/// Returns whether the shared lock `name` has a grant. This takes one call, unless ordinary locks fill the sample.
+async fn is_in_use(client: &Client, name: &ResourceName) -> Result<bool, Error> {
+    let Ok(names) = SharedLockNames::new(name) else {
+        return Ok(false);
+    };
+    let page = client.list(&names.prefix(), SAMPLE_SIZE, None).await?;
+    let is_found = page.grants.iter().any(|it| belongs_to(&it.resource, name));
+    if is_found || page.next.is_none() {
+        return Ok(is_found);
+    }
+    let grants = SharedGrants::read(client, name).await?;
+    Ok(grants.exclusive.is_some() || !grants.shared.is_empty())
+}
+
 /// Passes a warning to `print` for each of `resources` that is also the name of a shared lock in use.
 ///
-/// This runs in the background and ignores errors, and the command does not wait for it. The runtime has one thread, so
-/// the command's next call still comes first, and sees why no node can be reached.
+/// This runs in the background, and the command does not wait for it. The runtime has one thread, so the command's next
+/// call still comes first, and sees why no node can be reached.
 pub(crate) fn warn_if_in_use(caller: &Caller, resources: &[ResourceName], print: fn(String)) {
     let (client, has_tls) = (caller.client.clone(), caller.has_tls);
     let mut resources = resources.to_vec();
     resources.sort();
     resources.dedup();
-    // A job that moves to a shared lock holds both on purpose.
-    resources.retain(|name| !is_inside(name));
     tokio::spawn(async move {
         let Ok(identity) = permissions::identity(&client, has_tls).await else {
             return;
@@ -88,8 +109,12 @@ pub(crate) fn warn_if_in_use(caller: &Caller, resources: &[ResourceName], print:
             if !may_read(identity.as_ref(), &format!("{name}/")) {
                 continue;
             }
-            let grants = SharedGrants::read(&client, &name).await.unwrap_or_default();
-            if grants.exclusive.is_some() || !grants.shared.is_empty() {
+            // After a failure, further reads would compete with the command's own calls for a struggling cluster.
+            let Ok(is_used) = is_in_use(&client, &name).await else {
+                return;
+            };
+            // A job that moves to a shared lock holds both on purpose.
+            if is_used && !is_inside(&name) {
                 let name = quote(name.as_str());
                 print(format!(
                     "{name} is in use as a shared lock, but this command refers to the ordinary lock of that name\n  \

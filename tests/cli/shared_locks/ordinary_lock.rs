@@ -6,6 +6,7 @@ use fencepost_testing::{
     running::Running,
 };
 
+use super::expect_with_node;
 use crate::fencepost;
 use crate::holding::{expect_code, node};
 
@@ -27,7 +28,19 @@ async fn hold_and_wait_warn_of_either_side_but_not_of_similar_names() {
         hold.type_in("\n");
         let printed = expect_code(hold, 0);
         assert_eq!(printed.matches("warning").count(), 1, "{printed}");
+        // One call for each of the three names, with room for retries on a busy machine.
+        assert!(node.count("list") < 6);
     }
+}
+
+#[tokio::test]
+async fn the_check_looks_past_ordinary_locks_and_spares_a_job_that_holds_both() {
+    // The names are checked in sorted order, so the warning about `$R` comes last. No shared lock has 160 characters.
+    let script = r#"for n in $(seq 10); do take a$n ann; done; take shared/3 ann
+        fencepost hold both --shared -- fencepost hold $(printf %0160d 0) both $R --at-most 50s 2>log -- \
+            sh -c 'until grep "$R is in use" log; do sleep 0.05; done'
+        echo warnings: $(grep -c 'in use as a shared lock' log)"#;
+    expect_with_node(&[(script, 0, "warnings: 1")]).await;
 }
 
 #[tokio::test]

@@ -60,6 +60,7 @@ async fn the_script_of_the_manual_refuses_a_stale_holder_of_each_side() {
         ),
         ("late cat", 3, stale),
         ("! sh fenced.sh -f late.sql", 0, "under fencepost hold"),
+        ("FENCEPOST_SEQUENCERS=[] sh fenced.sh -f late.sql", 3, ""),
         (
             r#"echo writes: $(psql -AtX "$DB" -c 'SELECT name FROM writes ORDER BY id')."#,
             0,

@@ -9,8 +9,7 @@ use serde::Serialize;
 use super::{InspectedLock, WaiterJson, read_lock};
 use crate::output::json::GrantJson;
 use crate::output::table::{Align, Columns};
-use crate::session::page_size;
-use crate::session::shared_lock::Side;
+use crate::session::shared_lock::{SLOTS_PAGE_SIZE, Side};
 use crate::text::shell::quote;
 
 pub(super) struct SharedLock {
@@ -119,7 +118,7 @@ impl SharedLock {
 
 async fn slot_grants(client: &Client, names: &SharedLockNames) -> Result<Vec<LiveGrant>, Error> {
     let prefix = names.slots_prefix();
-    let mut page = client.list(&prefix, page_size(), None).await?;
+    let mut page = client.list(&prefix, SLOTS_PAGE_SIZE, None).await?;
     let mut grants = Vec::new();
     loop {
         let listed = page.grants.into_iter();
@@ -127,13 +126,13 @@ async fn slot_grants(client: &Client, names: &SharedLockNames) -> Result<Vec<Liv
         let Some(token) = page.next else {
             return Ok(grants);
         };
-        page = client.list(&prefix, page_size(), Some(&token)).await?;
+        page = client.list(&prefix, SLOTS_PAGE_SIZE, Some(&token)).await?;
     }
 }
 
 async fn slot_waiters(client: &Client, names: &SharedLockNames) -> Result<Vec<Waiter>, Error> {
     let prefix = names.slots_prefix();
-    let contended = match client.contended(&prefix, page_size(), None).await {
+    let contended = match client.contended(&prefix, SLOTS_PAGE_SIZE, None).await {
         Err(error) if error.is_unsupported() => Vec::new(),
         page => page?.locks,
     };

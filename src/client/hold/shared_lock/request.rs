@@ -16,8 +16,8 @@ use crate::{BootInstant, Client, Cursor, Error, HeldLock, Hold, HoldError, LiveG
 /// How many slots a caller tries before it queues for one, where it cannot starve.
 const SLOT_TRIES: u32 = 4;
 
-/// All slots fit into one page.
-const PAGE_SIZE: u32 = 1_000;
+/// All slots fit into one page. It is no larger, because a node weighs a list by the size that it asks for.
+const PAGE_SIZE: u32 = SLOTS;
 
 const NOT_DETACHABLE: &str =
     "it belongs to a shared lock, where a new token would lose its position in the order";
@@ -135,14 +135,9 @@ impl SideRequest {
     async fn free_slots(&self) -> Result<Vec<u32>, Error> {
         let list = || self.read(Side::Shared);
         let (grants, _) = retry_until(self.client(), self.deadline, list).await?;
-        let mut free: BTreeSet<u32> = (0..SLOTS).collect();
-        for slot in grants
-            .iter()
-            .filter_map(|it| self.names.slot_of(&it.resource))
-        {
-            free.remove(&slot);
-        }
-        Ok(free.into_iter().collect())
+        let number = |grant: &LiveGrant| self.names.slot_of(&grant.resource);
+        let held: BTreeSet<u32> = grants.iter().filter_map(number).collect();
+        Ok((0..SLOTS).filter(|slot| !held.contains(slot)).collect())
     }
 
     async fn try_slot(&self, slot: ResourceName) -> Result<HeldLock, HoldError> {
