@@ -1,15 +1,18 @@
 //! A single Redis server that syncs its log at every write.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
-use redis::{Client, InfoDict, Script, aio::MultiplexedConnection};
+use redis::{AsyncConnectionConfig, Client, InfoDict, Script, aio::MultiplexedConnection};
 
 use super::{Clients, LockClient, System};
 use crate::server::{self, Server};
 
 const LEASE_MS: u64 = 30_000;
+
+/// With the library's default of 500 ms, one slow sync would end the whole benchmark.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Takes the lock if it is free, and returns a new token.
 const ACQUIRE: &str = "
@@ -50,6 +53,16 @@ impl Redis {
             url: format!("redis://127.0.0.1:{port}"),
         })
     }
+
+    async fn connection(&self) -> Result<MultiplexedConnection> {
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(TIMEOUT))
+            .set_response_timeout(Some(TIMEOUT));
+        let client = Client::open(self.url.as_str())?;
+        Ok(client
+            .get_multiplexed_async_connection_with_config(&config)
+            .await?)
+    }
 }
 
 #[async_trait]
@@ -59,16 +72,14 @@ impl System for Redis {
     }
 
     async fn version(&self) -> Result<String> {
-        let client = Client::open(self.url.as_str())?;
-        let mut connection = client.get_multiplexed_async_connection().await?;
+        let mut connection = self.connection().await?;
         let info: InfoDict = redis::cmd("INFO").query_async(&mut connection).await?;
         info.get("redis_version")
             .context("Redis reports no version")
     }
 
     async fn connect(&self, _: usize, resources: &[String]) -> Result<Clients> {
-        let client = Client::open(self.url.as_str())?;
-        let connection = client.get_multiplexed_async_connection().await?;
+        let connection = self.connection().await?;
         let key = |resource: &String| -> Box<dyn LockClient> {
             Box::new(Key {
                 connection: connection.clone(),
