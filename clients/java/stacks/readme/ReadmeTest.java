@@ -225,6 +225,16 @@ class ReadmeTest {
   }
 
   @Test
+  void sharedLock() throws Exception {
+    FencepostClient client = fencepost;
+    Lease late = client.holdShared("accounts");
+    late.close();
+    // README: shared-lock
+    assertThrows(StaleTokenException.class, () -> guard.fenced(late, () -> {}));
+    assertEquals(11_000, database.balance());
+  }
+
+  @Test
   void springBlock() throws Exception {
     assertFenced(
         lease -> {

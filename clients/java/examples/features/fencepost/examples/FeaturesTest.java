@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import fencepost.client.CallFailedException;
 import fencepost.client.ClientOptions;
 import fencepost.client.Event;
+import fencepost.client.ExclusiveLease;
 import fencepost.client.FencepostClient;
 import fencepost.client.HoldOptions;
 import fencepost.client.Holders;
@@ -103,6 +104,19 @@ class FeaturesTest {
     try (LeaseGroup group = client.holdAll(accounts, Duration.ofMinutes(1))) {
       // Each has its own token. A guard takes the whole group.
       assertNotEquals(group.lease("accounts/3").token(), group.lease("accounts/7").token());
+    }
+  }
+
+  @Test
+  void sharedLock() throws Exception {
+    try (Lease first = client.holdShared("catalog");
+        Lease second = client.holdShared("catalog")) {
+      assertNotEquals(first.resource(), second.resource()); // Each worker has its own slot.
+      assertThrows(NotAcquiredException.class, () -> client.holdExclusive("catalog"));
+    }
+    try (ExclusiveLease lease = client.holdExclusive("catalog", Duration.ofMinutes(1))) {
+      lease.check(); // Maintenance runs alone. A fenced transaction takes either kind of lease.
+      assertThrows(NotAcquiredException.class, () -> client.holdShared("catalog"));
     }
   }
 

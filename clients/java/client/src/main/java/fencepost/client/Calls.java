@@ -20,6 +20,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
@@ -49,6 +50,9 @@ final class Calls {
   final Members members;
   final RetryBudget budget = new RetryBudget();
   final Set<Candidate> candidates = ConcurrentHashMap.newKeySet();
+
+  /** Each open {@link PrefixWatch} has one. */
+  final Semaphore watchPermits = new Semaphore(PrefixWatch.OPEN_MAX);
 
   /** Null without a listener. */
   volatile EventQueue events;

@@ -3,6 +3,7 @@ package fencepost.client;
 import static fencepost.guard.InvalidArgumentException.required;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import fencepost.client.SharedLockAcquisition.Side;
 import fencepost.guard.FencingTokens;
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
@@ -31,7 +32,7 @@ import java.util.function.UnaryOperator;
  */
 public final class FencepostClient implements AutoCloseable {
   final Renewer renewer;
-  private final Calls calls;
+  final Calls calls;
   private final Cleanup cleanup;
   private final String holderStart;
   private final String settings;
@@ -260,6 +261,81 @@ public final class FencepostClient implements AutoCloseable {
         hold -> new GroupAcquisition(hold, sorted, options).run());
   }
 
+  /** Acquires the shared side of a shared lock, without a wait. */
+  public Lease holdShared(String name) throws NotAcquiredException, InterruptedException {
+    return holdShared(name, HoldOptions.defaults());
+  }
+
+  /** Acquires the shared side of a shared lock, and waits for up to the given time. */
+  public Lease holdShared(String name, Duration wait)
+      throws NotAcquiredException, InterruptedException {
+    return holdShared(name, HoldOptions.defaults().withWait(wait));
+  }
+
+  /**
+   * Acquires the shared side of a shared lock. Up to 256 such holders work together, but never
+   * beside an {@linkplain #holdExclusive(String, HoldOptions) exclusive one}. The name has at most
+   * 149 characters. <b>A plain {@link #hold} of the same name is another lock.</b>
+   *
+   * <p>The lease is that of a slot, such as {@code catalog/shared/7}, and cannot be detached. Only
+   * a fenced transaction refuses the stale holders of both sides.
+   *
+   * <p>Do not nest shared holds of one name. If an exclusive caller arrives between them, it and
+   * the inner hold block each other until a wait ends.
+   *
+   * @throws NotAcquiredException if an earlier exclusive caller remains, or no slot is free, until
+   *     the wait ends
+   * @throws LeaseLostException if the grant is lost during the wait; after an expiry, the hold
+   *     starts again while it has time left
+   * @throws InvalidArgumentException if the options have an owner or a minimum hold
+   */
+  public Lease holdShared(String name, HoldOptions options)
+      throws NotAcquiredException, InterruptedException {
+    return holdSide(name, Side.SHARED, options);
+  }
+
+  /** Acquires the exclusive side of a shared lock, without a wait. */
+  public ExclusiveLease holdExclusive(String name)
+      throws NotAcquiredException, InterruptedException {
+    return holdExclusive(name, HoldOptions.defaults());
+  }
+
+  /** Acquires the exclusive side of a shared lock, and waits for up to the given time. */
+  public ExclusiveLease holdExclusive(String name, Duration wait)
+      throws NotAcquiredException, InterruptedException {
+    return holdExclusive(name, HoldOptions.defaults().withWait(wait));
+  }
+
+  /**
+   * Acquires the exclusive side of a shared lock, whose holder works alone. It waits for the
+   * earlier {@linkplain #holdShared(String, HoldOptions) shared holders}, and later ones wait for
+   * it. A shared hold cannot be upgraded: close it first.
+   *
+   * <p>A database admits a stale shared holder until this one has committed a fenced transaction.
+   * So commit one before you start a tool that does not use the guard.
+   *
+   * <p>A minimum hold raises the TTL from the start, so a caller that is killed during its wait
+   * blocks both sides for that long.
+   *
+   * @throws NotAcquiredException if an earlier holder of either side remains until the wait ends
+   * @throws LeaseLostException if the grant is lost during the wait, as for a shared hold
+   * @throws InvalidArgumentException if the options have an owner
+   */
+  public ExclusiveLease holdExclusive(String name, HoldOptions options)
+      throws NotAcquiredException, InterruptedException {
+    return new ExclusiveLease(name, holdSide(name, Side.EXCLUSIVE, options));
+  }
+
+  private Lease holdSide(String name, Side side, HoldOptions options)
+      throws NotAcquiredException, InterruptedException {
+    SharedLockAcquisition.check(name, side, required("options", options));
+    return acquire(
+        name,
+        options,
+        () -> newHolder(options),
+        hold -> new SharedLockAcquisition(hold, name, side, options).run());
+  }
+
   private interface Acquirer<T, E extends Exception> {
     T run(Hold hold) throws E, InterruptedException;
   }
@@ -352,6 +428,8 @@ public final class FencepostClient implements AutoCloseable {
    * @throws fencepost.guard.StaleTokenException if a newer holder was admitted
    * @throws fencepost.guard.ForeignTokenException if the cluster has another issuer
    * @throws CallFailedException also if the cluster has never issued so high a token
+   * @throws InvalidArgumentException for an {@link ExclusiveLease}, which needs a fenced
+   *     transaction
    */
   public void admit(FencingTokens tokens) throws InterruptedException {
     new GuardRegister(calls, false).admit(tokens);

@@ -19,10 +19,15 @@ import java.util.List;
  */
 record GuardRegister(Calls calls, boolean once) {
   void admit(FencingTokens tokens) throws InterruptedException {
-    List<AdmitRequest> requests =
-        required("tokens", tokens).sequencers().stream().map(this::request).toList();
+    List<Sequencer> sequencers = required("tokens", tokens).sequencers();
+    List<AdmitRequest> requests = sequencers.stream().map(this::request).toList();
     if (requests.isEmpty()) {
       throw new InvalidArgumentException("tokens", "must not be empty");
+    }
+    if (SharedLockNames.hasExclusiveLease(sequencers)) {
+      throw new InvalidArgumentException(
+          "tokens",
+          "of an exclusive holder must raise all their marks at once: use a fenced transaction");
     }
     for (int i = 0; i < requests.size(); i++) {
       try {

@@ -47,6 +47,11 @@ final class Hold {
     failureWaitMs = Math.min(options.timeoutOr(Cleanup.BRIEF_WAIT_MS), Cleanup.BRIEF_WAIT_MS);
   }
 
+  /** Returns a deadline that lets a call outlast an outage until the wait ends. */
+  Deadline deadlineDuring(Deadline waitEnd) {
+    return Deadline.after(Math.max(waitEnd.remainingMs(), timeoutMs));
+  }
+
   /** Has the renewer renew a lease. */
   void keep(Lease lease) {
     leases.add(lease);

@@ -51,6 +51,10 @@ public final class Lease implements AutoCloseable, FencingTokens {
   final transient Thread caller;
 
   transient volatile boolean isInGroup;
+  transient volatile boolean isInSharedLock;
+
+  /** Whether the holder still waits for the other side of a shared lock, and so does not work. */
+  transient volatile boolean awaitsTurn;
 
   /** Whether the renewer has a renewal in progress. */
   transient volatile boolean renewing;
@@ -216,24 +220,30 @@ public final class Lease implements AutoCloseable, FencingTokens {
    */
   public void extend(Duration atMost) throws InterruptedException {
     long atMostMs = Limits.check("atMost", atMost, 0, Limits.FOREVER_MS);
+    Moment sent = renew(Deadline.after(timeoutMs));
+    synchronized (state) {
+      check();
+      limit = new Interval(sent, atMostMs);
+    }
+    renewer.wake();
+  }
+
+  /** Renews now, and returns when the request was sent. The lease may be lost afterwards. */
+  Moment renew(Deadline deadline) throws InterruptedException {
     Supplier<RenewRequest> request =
         () -> {
           check();
           return RenewRequest.newBuilder().addItems(grant).build();
         };
-    var call = new Call<>(Rpc.RENEW, request, Deadline.after(timeoutMs));
+    var call = new Call<>(Rpc.RENEW, request, deadline);
     call.retry =
         failure -> {
           renewalFailed(failure);
           return failure.isRetryable();
         };
     var reply = calls.run(call.urgent(Renewer.attemptMs(ttlMs)));
-    synchronized (state) {
-      renewed(Renewer.outcome(reply.response(), 0), reply.sent());
-      check();
-      limit = new Interval(reply.sent(), atMostMs);
-    }
-    renewer.wake();
+    renewed(Renewer.outcome(reply.response(), 0), reply.sent());
+    return reply.sent();
   }
 
   /**
@@ -273,8 +283,8 @@ public final class Lease implements AutoCloseable, FencingTokens {
    *
    * <p>If the call fails or is interrupted, the lease has ended too, and the client releases it.
    *
-   * @throws InvalidArgumentException if the time is invalid, or the lease is part of a group or
-   *     within its minimum hold; the lease then continues
+   * @throws InvalidArgumentException if the time is invalid, or the lease is part of a group or a
+   *     shared lock, or within its minimum hold; the lease then continues
    * @throws LeaseLostException if the lease is lost or closed
    */
   public String detach(Duration keep) throws InterruptedException {
@@ -309,6 +319,12 @@ public final class Lease implements AutoCloseable, FencingTokens {
         throw new InvalidArgumentException(
             "lease", "is one of several resources; only a single lock or a slot can be detached");
       }
+      if (isInSharedLock) {
+        throw new InvalidArgumentException(
+            "lease",
+            "of a shared lock cannot be detached, because a new token loses its position in the"
+                + " order");
+      }
       if (!keepUntil.hasPassed()) {
         throw new InvalidArgumentException(
             "lease",
@@ -337,9 +353,10 @@ public final class Lease implements AutoCloseable, FencingTokens {
     }
   }
 
-  boolean isDetaching() {
+  /** Returns whether a shutdown waits for this lease. */
+  boolean isInUse() {
     synchronized (state) {
-      return detachment == Detachment.RUNNING;
+      return (isHeld() && !awaitsTurn) || detachment == Detachment.RUNNING;
     }
   }
 
@@ -588,7 +605,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** Leaves the lock to expire if its holder still runs, and otherwise releases it. */
   void abandon() {
     synchronized (state) {
-      if (isHeld()) {
+      if (awaitsTurn) {
+        lose(Loss.CLIENT_CLOSED); // The hold fails, and releases the grant.
+      } else if (isHeld()) {
         calls.warnings.add(
             "the holder of " + resource + " has outlasted the shutdown; its lock will expire");
         lose(Loss.SHUTDOWN_OVER);

@@ -1,9 +1,10 @@
 package fencepost.client;
 
 import fencepost.guard.InvalidArgumentException;
+import fencepost.guard.Sequencer;
 import java.time.Duration;
 
-/** The limits of durations, in milliseconds. */
+/** The limits of arguments. Durations are in milliseconds. */
 final class Limits {
   static final long TTL_MIN_MS = 100;
 
@@ -18,6 +19,14 @@ final class Limits {
   /** Returns how long the cluster may take for a wait: it adds 0.2 % for slow clocks. */
   static long longestWaitMs(long waitMs) {
     return waitMs + waitMs / 256;
+  }
+
+  /** Checks a name that must leave room for a suffix. */
+  static void checkName(String name, int charsMax) {
+    if (name == null || name.isEmpty() || name.codePointCount(0, name.length()) > charsMax) {
+      throw new InvalidArgumentException("resource", "must have 1 to " + charsMax + " characters");
+    }
+    Sequencer.checkResource(name);
   }
 
   /** Returns a duration in milliseconds, if it is within the limits. */

@@ -76,7 +76,7 @@ final class MemoryNode {
   /** The request ids of the waiters that an outage has removed. */
   private final Set<ByteString> detached = new HashSet<>();
 
-  /** Counts the changes of holders. A List returns it as its log position. */
+  /** Counts the changes of holders. A read returns it as its log position. */
   private long changes;
 
   private long lastToken;
@@ -262,6 +262,7 @@ final class MemoryNode {
       response.setGrant(lock.grant).setQueue(waiters.size());
       response.setPosition(waiters.indexOf(request.getHolder()) + 1);
     }
+    response.getHeaderBuilder().setAppliedIndex(changes);
     return response.build();
   }
 
@@ -282,7 +283,8 @@ final class MemoryNode {
     if (request.hasResource()) {
       find(request.getResource());
       watches.put(reply, request);
-      reply.accept(event(request.getResource())); // The client ignores it if it changes nothing.
+      // The client ignores this message if it changes nothing.
+      reply.accept(events(request.getResource(), Grant.getDefaultInstance()));
     } else if (request.getAfter().getIndex() == changes) {
       watches.put(reply, request);
       reply.accept(WatchResponse.newBuilder().setHeader(header).build());
@@ -323,7 +325,7 @@ final class MemoryNode {
   private void passOn(Lock lock) {
     if (lock.queue.isEmpty()) {
       locks.remove(lock.grant.getResource());
-      publish(lock.grant.getResource());
+      publish(lock.grant.getResource(), lock.grant);
     } else {
       Waiter next = lock.queue.remove(0);
       Granted.Builder granted = grant(lock, next.request).setAfterWait(true);
@@ -332,6 +334,7 @@ final class MemoryNode {
   }
 
   private Granted.Builder grant(Lock lock, AcquireRequest request) {
+    Grant previous = lock.grant;
     lastToken = tokens.getAsLong();
     lock.request = request;
     lock.grant =
@@ -343,7 +346,7 @@ final class MemoryNode {
             .build();
     lock.expiry = Deadline.after(request.getTtlMs());
     locks.put(request.getResource(), lock);
-    publish(request.getResource());
+    publish(request.getResource(), previous);
     return granted(lock);
   }
 
@@ -362,7 +365,7 @@ final class MemoryNode {
     }
   }
 
-  private void publish(String resource) {
+  private void publish(String resource, Grant previous) {
     changes++;
     // A reply can cancel its watch.
     Map.copyOf(watches)
@@ -371,18 +374,29 @@ final class MemoryNode {
               if (watched.hasPrefix()
                   ? resource.startsWith(watched.getPrefix())
                   : resource.equals(watched.getResource())) {
-                reply.accept(event(resource));
+                reply.accept(events(resource, previous));
               }
             });
   }
 
-  private WatchResponse event(String resource) {
+  /** Reports the end of the previous grant, unless that is null, and then the current grant. */
+  private WatchResponse events(String resource, Grant previous) {
     Lock lock = locks.get(resource);
     var response = WatchResponse.newBuilder().setHeader(header);
-    var event = response.addEventsBuilder().setResource(resource);
-    event.setKind(WatchEventKind.WATCH_EVENT_KIND_RELEASED);
+    if (previous != null) {
+      WatchEventKind kind =
+          switch (ended(previous.getToken().getValue()).getHow()) {
+            case ENDED_HOW_EXPIRED -> WatchEventKind.WATCH_EVENT_KIND_EXPIRED;
+            case ENDED_HOW_REVOKED -> WatchEventKind.WATCH_EVENT_KIND_REVOKED;
+            case ENDED_HOW_SUPERSEDED -> WatchEventKind.WATCH_EVENT_KIND_SUPERSEDED;
+            default -> WatchEventKind.WATCH_EVENT_KIND_RELEASED;
+          };
+      response.addEventsBuilder().setResource(resource).setKind(kind).setToken(previous.getToken());
+    }
     if (lock != null) {
-      event
+      response
+          .addEventsBuilder()
+          .setResource(resource)
           .setKind(WatchEventKind.WATCH_EVENT_KIND_GRANTED)
           .setHolder(lock.grant.getHolder())
           .setToken(lock.grant.getToken());

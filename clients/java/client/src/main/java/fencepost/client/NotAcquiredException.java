@@ -28,6 +28,11 @@ public final class NotAcquiredException extends Exception {
         semaphore, semaphore + " has no free slot" + ownHold(hold, isSlot));
   }
 
+  /** Returns the refusal of the shared lock that this resource belongs to. */
+  NotAcquiredException ofSharedLock(String name) {
+    return new NotAcquiredException(name, "cannot hold " + name + ": " + getMessage());
+  }
+
   /** Names a nested hold. The threads of a client compete like any other holders. */
   private static String ownHold(Hold hold, Predicate<String> isWanted) {
     return hold.renewer

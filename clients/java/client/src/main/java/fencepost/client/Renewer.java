@@ -118,8 +118,7 @@ final class Renewer {
    * client does not release them.
    */
   synchronized boolean stopIfIdleOrPast(Deadline end) {
-    if (!end.hasPassed()
-        && leases.stream().anyMatch(lease -> lease.isHeld() || lease.isDetaching())) {
+    if (!end.hasPassed() && leases.stream().anyMatch(Lease::isInUse)) {
       return false;
     }
     stopped = true;

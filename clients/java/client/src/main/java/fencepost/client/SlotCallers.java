@@ -6,7 +6,6 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.Semaphore;
 
 /**
  * What a client knows about its semaphores without a call: its own holds that may wait and have no
@@ -15,12 +14,6 @@ import java.util.concurrent.Semaphore;
 final class SlotCallers {
   /** The queued holds are also searching, and in the order of their requests for the queue lock. */
   private record Callers(Set<Hold> searching, List<Hold> queued) {}
-
-  /** Leaves most of a node's 1,000 watches to callers that cannot poll instead. */
-  private static final int WATCHES_MAX = 100;
-
-  /** Each open {@link SlotWatch} has one. */
-  final Semaphore watchPermits = new Semaphore(WATCHES_MAX);
 
   private final Map<String, Callers> byName = new HashMap<>();
 

@@ -1,11 +1,8 @@
 package fencepost.client;
 
 import fencepost.guard.InvalidArgumentException;
-import fencepost.guard.Sequencer;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.InspectResponse;
-import fencepost.v1.IssuerOuterClass.ListRequest;
-import fencepost.v1.IssuerOuterClass.ListResponse;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
@@ -30,9 +27,6 @@ final class SlotSearch {
   private static final int NAME_CHARS_MAX = 148;
 
   private static final HoldOptions QUEUE = HoldOptions.defaults().withTtl(Duration.ofSeconds(5));
-
-  /** The protocol's limit for one List. */
-  private static final int PAGE_SIZE = 1_000;
 
   /** How many races a caller may lose before it queues, where it cannot starve. */
   private static final int ARRIVAL_TRIES = 4;
@@ -81,11 +75,7 @@ final class SlotSearch {
   }
 
   static void check(String name, int slots) {
-    if (name == null || name.isEmpty() || name.codePointCount(0, name.length()) > NAME_CHARS_MAX) {
-      throw new InvalidArgumentException(
-          "resource", "must have 1 to " + NAME_CHARS_MAX + " characters");
-    }
-    Sequencer.checkResource(name);
+    Limits.checkName(name, NAME_CHARS_MAX);
     if (slots < 1 || slots > SLOTS_MAX) {
       throw new InvalidArgumentException(
           "slots", "must be from 1 to " + SLOTS_MAX + ", but is " + slots);
@@ -205,7 +195,7 @@ final class SlotSearch {
     if (slot.isPresent() || waitEnd.hasPassed()) {
       return slot;
     }
-    try (var watch = new SlotWatch(calls, own.watchPermits, prefix, slotNames, listed)) {
+    try (var watch = new SlotWatch(calls, prefix, slotNames, listed)) {
       do {
         slot = trySlots(watch.awaitFree(waitEnd).stream().toList());
         if (slot.isEmpty()) {
@@ -242,30 +232,19 @@ final class SlotSearch {
   /** Counts the holder of the queue lock, and the waiters before this caller. */
   private int countAhead() throws InterruptedException {
     var request = InspectRequest.newBuilder().setResource(queue).setHolder(hold.holder);
-    InspectResponse state =
-        calls.run(new Call<>(Rpc.INSPECT, request::build, readDeadline())).response();
+    InspectResponse state = read(Rpc.INSPECT, request.build());
     return state.getPosition() > 0 ? state.getPosition() : state.getQueue() + 1;
   }
 
-  /** Lets a call outlast an outage until the wait ends. */
-  private Deadline readDeadline() {
-    return Deadline.after(Math.max(waitEnd.remainingMs(), hold.timeoutMs));
+  private <Q, R> R read(Rpc<Q, R> rpc, Q request) throws InterruptedException {
+    return calls.run(new Call<>(rpc, () -> request, hold.deadlineDuring(waitEnd))).response();
   }
 
   /** Returns the held resources below the prefix. */
   private Set<String> list() throws InterruptedException {
-    var held = new HashSet<String>();
-    var request = ListRequest.newBuilder().setPrefix(prefix).setPageSize(PAGE_SIZE);
-    do {
-      ListResponse page =
-          calls.run(new Call<>(Rpc.LIST, request::build, readDeadline())).response();
-      if (request.getPageToken().isEmpty()) {
-        listed = page.getHeader();
-      }
-      page.getGrantsList().forEach(grant -> held.add(grant.getResource()));
-      request.setPageToken(page.getNextPageToken());
-    } while (!request.getPageToken().isEmpty());
-
+    Listing listing = Listing.of(prefix, request -> read(Rpc.LIST, request));
+    listed = listing.header();
+    var held = new HashSet<>(listing.resources());
     for (int n = slots; n < SLOTS_MAX && !warned; n++) {
       if (held.contains(prefix + n)) {
         warned = true;

@@ -5,7 +5,10 @@ import static fencepost.guard.InvalidArgumentException.required;
 import java.util.Arrays;
 import java.util.List;
 
-/** The tokens that fence a transaction: a lease, a group of leases, or a {@link Sequencer}. */
+/**
+ * The tokens that fence a transaction: a lease, a group of leases, an exclusive lease, or a {@link
+ * Sequencer}.
+ */
 @FunctionalInterface
 public interface FencingTokens {
   /** Returns the tokens with their names, in any order. */

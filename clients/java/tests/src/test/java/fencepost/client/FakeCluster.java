@@ -16,6 +16,7 @@ import fencepost.v1.IssuerGrpc;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.AcquireResponse;
 import fencepost.v1.IssuerOuterClass.EndedHow;
+import fencepost.v1.IssuerOuterClass.Grant;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.InspectResponse;
 import fencepost.v1.IssuerOuterClass.Leader;
@@ -340,12 +341,7 @@ public final class FakeCluster implements AutoCloseable {
   private synchronized InspectResponse.Builder inspect(InspectRequest request) {
     var response = InspectResponse.newBuilder();
     if (isLocked(request.getResource())) {
-      Entry entry = locks.get(request.getResource());
-      response
-          .getGrantBuilder()
-          .setHolder(entry.request.getHolder())
-          .getTokenBuilder()
-          .setValue(entry.token);
+      response.setGrant(grant(request.getResource()));
     }
     return response;
   }
@@ -354,8 +350,15 @@ public final class FakeCluster implements AutoCloseable {
     var response = ListResponse.newBuilder();
     locks.keySet().stream()
         .filter(resource -> resource.startsWith(request.getPrefix()) && isLocked(resource))
-        .forEach(resource -> response.addGrantsBuilder().setResource(resource));
+        .forEach(resource -> response.addGrants(grant(resource)));
     return response;
+  }
+
+  synchronized Grant grant(String resource) {
+    Entry entry = locks.get(resource);
+    var grant = Grant.newBuilder().setResource(resource).setHolder(entry.request.getHolder());
+    grant.getTokenBuilder().setValue(entry.token);
+    return grant.build();
   }
 
   private Server start(int node, int port, ServerCredentials credentials) {

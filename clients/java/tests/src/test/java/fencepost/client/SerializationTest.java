@@ -57,7 +57,12 @@ class SerializationTest {
   @Test
   void leasesAndStatesHaveExactTokens() throws Exception {
     LeaseGroup group = client.holdAll(List.of("r"));
-    for (Object value : List.of(group, group.lease("r"), client.inspect("r"))) {
+    for (Object value :
+        List.of(
+            group,
+            group.lease("r"),
+            client.inspect("r"),
+            new ExclusiveLease("r", group.lease("r")))) {
       String json = jackson.writeValueAsString(value);
       assertTrue(json.contains(TOKEN), json);
       assertEquals(jackson.readTree(json), jackson.readTree(new Gson().toJson(value)));

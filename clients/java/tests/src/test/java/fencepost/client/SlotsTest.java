@@ -353,7 +353,7 @@ class SlotsTest {
 
   @Test
   void waiterBeyondTheLimitOfWatchesPolls() throws Exception {
-    assertTrue(client.slotCallers.watchPermits.tryAcquire(99));
+    assertTrue(client.calls.watchPermits.tryAcquire(99));
     Thread first = waitAtFullSemaphore("first");
     eventually(() -> cluster.watches.size() == 1);
     waitAtFullSemaphore("s");

@@ -1,0 +1,314 @@
+package fencepost.client;
+
+import static fencepost.client.FakeCluster.eventually;
+import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_EXPIRED;
+import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_RELEASED;
+import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_REVOKED;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import fencepost.client.LeaseLostException.Reason;
+import fencepost.guard.FencingTokens;
+import fencepost.guard.InvalidArgumentException;
+import fencepost.v1.ClusterOuterClass.StatusRequest;
+import fencepost.v1.IssuerOuterClass.AcquireRequest;
+import fencepost.v1.IssuerOuterClass.AcquireResponse;
+import fencepost.v1.IssuerOuterClass.Held;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
+import fencepost.v1.IssuerOuterClass.ListRequest;
+import fencepost.v1.IssuerOuterClass.ListResponse;
+import fencepost.v1.IssuerOuterClass.RenewRequest;
+import fencepost.v1.IssuerOuterClass.RenewResponse;
+import fencepost.v1.IssuerOuterClass.WatchEventKind;
+import fencepost.v1.IssuerOuterClass.WatchRequest;
+import fencepost.v1.IssuerOuterClass.WatchResponse;
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+
+/** The calls of a shared lock, and their failures. */
+@Timeout(120)
+class SharedLockTest {
+  private static final String EXCLUSIVE = "c/exclusive";
+  private static final String SLOT = "c/shared/7";
+  private static final Duration HOUR = Duration.ofHours(1);
+  private static final HoldOptions LONG = HoldOptions.defaults().withTtl(HOUR).withWait(HOUR);
+
+  private final FakeCluster cluster = new FakeCluster();
+  private final FencepostClient client = cluster.client();
+  private final FutureTask<ExclusiveLease> waiter =
+      new FutureTask<>(() -> client.holdExclusive("c", LONG.withAtLeast(HOUR)));
+  private final Thread thread = Threads.daemon("waiter", waiter);
+
+  @AfterEach
+  void stop() {
+    cluster.close();
+  }
+
+  /** Returns the lease that the waiter waits for. Its watch sends only what the test sends. */
+  private Lease startWaiter() throws Exception {
+    Lease earlier = cluster.client().hold(SLOT, LONG.withTtl(Duration.ofHours(24)));
+    thread.start();
+    eventually(() -> !cluster.watches.isEmpty());
+    return earlier;
+  }
+
+  private WatchResponse.Builder events(WatchEventKind kind, String... resources) {
+    var message = WatchResponse.newBuilder().setHeader(cluster.header(0));
+    for (String resource : resources) {
+      message.addEventsBuilder().setKind(kind).setToken(cluster.grant(resource).getToken());
+    }
+    return message;
+  }
+
+  private void send(WatchResponse.Builder message) {
+    cluster.watches.get(0).onNext(message.build());
+  }
+
+  private int count(Class<?> type) {
+    return cluster.requests(type).size();
+  }
+
+  private void awaitLists(int more) throws InterruptedException {
+    int before = count(ListRequest.class);
+    eventually(() -> count(ListRequest.class) >= before + more);
+  }
+
+  /** Also checks that the waiter releases its grant, despite its minimum hold. */
+  private <E extends Exception> E failure(Class<E> type) throws InterruptedException {
+    Throwable cause = assertThrows(ExecutionException.class, waiter::get).getCause();
+    eventually(() -> !cluster.isLocked(EXCLUSIVE));
+    return assertInstanceOf(type, cause);
+  }
+
+  private static void assertSays(String text, Exception error) {
+    assertTrue(error.getMessage().contains(text), error::getMessage);
+  }
+
+  private static void assertInvalid(String field, String reason, Executable call) {
+    var error = assertThrows(InvalidArgumentException.class, call);
+    assertEquals(field, error.field());
+    assertSays(reason, error);
+  }
+
+  @Test
+  void badArgumentsSendNothing() throws Exception {
+    assertInvalid("resource", "149", () -> client.holdShared("x".repeat(150)));
+    assertInvalid("owner", "order", () -> client.holdExclusive("c", LONG.withOwner("job")));
+    assertInvalid("atLeast", "shared", () -> client.holdShared("c", LONG.withAtLeast(HOUR)));
+    assertEquals(List.of(), cluster.calls);
+    assertEquals(257, client.holdExclusive("🔒".repeat(149)).sequencers().size());
+  }
+
+  @Test
+  void sharedLeaseCannotBeDetached() throws Exception {
+    try (Lease lease = client.holdShared("c")) {
+      assertInvalid("lease", "order", () -> lease.detach(HOUR));
+      lease.check();
+    }
+  }
+
+  @Test
+  void registerRefusesAnExclusiveLease() throws Exception {
+    ExclusiveLease lease = client.holdExclusive("c");
+    Lease plain = client.hold("plain/exclusive");
+    assertInvalid("tokens", "fenced transaction", () -> client.admit(lease));
+    assertInvalid(
+        "tokens", "fenced transaction", () -> client.admitOnce(FencingTokens.of(plain, lease)));
+    client.admit(plain);
+  }
+
+  @Test
+  void freeHoldAcquiresAndThenReads() throws Exception {
+    client.holdShared("c", LONG);
+    client.holdExclusive("d", LONG);
+    var requests =
+        cluster.calls.stream()
+            .map(FakeCluster.Call::request)
+            .filter(it -> !(it instanceof StatusRequest));
+    // A busy machine can cause retries.
+    assertEquals(
+        List.of(
+            AcquireRequest.class, InspectRequest.class, AcquireRequest.class, ListRequest.class),
+        requests
+            .filter(it -> !(it instanceof AcquireRequest acquire && acquire.getAttempt() > 1))
+            .distinct()
+            .map(Object::getClass)
+            .toList());
+  }
+
+  @Test
+  void callerQueuesForASlotAfterFourTries() throws Exception {
+    cluster.on(
+        AcquireRequest.class,
+        request ->
+            request.getWaitMs() > 0
+                ? null
+                : AcquireResponse.newBuilder().setHeld(Held.newBuilder().setHolder("rival")));
+    client.holdShared("c", LONG);
+    var ids = cluster.requests(AcquireRequest.class).stream().map(AcquireRequest::getRequestId);
+    assertEquals(5, ids.distinct().count());
+    var refusal = assertThrows(NotAcquiredException.class, () -> client.holdShared("c"));
+    assertEquals("c", refusal.resource());
+    assertSays("rival", refusal);
+  }
+
+  @Test
+  void refusalNamesTheLowestSlotHolderOfAllPages() throws Exception {
+    var first = ListResponse.newBuilder().setNextPageToken("next");
+    for (String other : List.of("c/shared/01", "c/shared/256")) {
+      first.addGrants(cluster.grant(client.hold(other).resource()));
+    }
+    Lease lowest = client.hold(SLOT);
+    first.addGrants(cluster.grant(client.hold("c/shared/3").resource()));
+    var second = ListResponse.newBuilder().addGrants(cluster.grant(SLOT));
+    cluster.on(ListRequest.class, request -> request.getPageToken().isEmpty() ? first : second);
+    var refusal = assertThrows(NotAcquiredException.class, () -> client.holdExclusive("c"));
+    assertEquals("c", refusal.resource());
+    assertSays(lowest.holder(), refusal);
+    eventually(() -> !cluster.isLocked(EXCLUSIVE));
+  }
+
+  @Test
+  void higherTokenIsNotAwaited() throws Exception {
+    var page = ListResponse.newBuilder();
+    page.addGrantsBuilder().setResource(SLOT).getTokenBuilder().setValue(Long.MAX_VALUE);
+    cluster.on(ListRequest.class, request -> page);
+    client.holdExclusive("c").close();
+  }
+
+  @Test
+  void eventEndsTheWaitWhileAReadHangs() throws Exception {
+    startWaiter();
+    cluster.on(ListRequest.class, request -> FakeCluster.SILENCE);
+    awaitLists(1);
+    send(events(WATCH_EVENT_KIND_RELEASED, SLOT));
+    waiter.get().check();
+    assertEquals(0, count(RenewRequest.class));
+    eventually(cluster.watches::isEmpty);
+  }
+
+  @Test
+  void waitEndsWhileAReadHangs() throws Exception {
+    client.hold(SLOT);
+    cluster.on(
+        ListRequest.class, request -> count(WatchRequest.class) > 0 ? FakeCluster.SILENCE : null);
+    var options = LONG.withWait(Duration.ofMillis(500)).withTimeout(HOUR);
+    assertThrows(NotAcquiredException.class, () -> client.holdExclusive("c", options));
+  }
+
+  @Test
+  void ownEndInTheSameMessageIsALoss() throws Exception {
+    startWaiter();
+    send(events(WATCH_EVENT_KIND_REVOKED, SLOT, EXCLUSIVE));
+    assertEquals(Reason.REVOKED, failure(LeaseLostException.class).reason());
+  }
+
+  @Test
+  void messageOfAnotherClusterIsALoss() throws Exception {
+    startWaiter();
+    var message = events(WATCH_EVENT_KIND_RELEASED, SLOT);
+    message.getHeaderBuilder().setClusterId("b".repeat(32));
+    send(message);
+    assertEquals(Reason.UNKNOWN, failure(LeaseLostException.class).reason());
+  }
+
+  @Test
+  void failedReadsAndABrokenWatchProveNothing() throws Exception {
+    Lease earlier = startWaiter();
+    cluster.on(ListRequest.class, request -> FakeCluster.error(Status.UNAVAILABLE, Map.of()));
+    cluster.watches.get(0).onError(Status.OUT_OF_RANGE.asException());
+    awaitLists(3);
+    assertFalse(waiter.isDone());
+    cluster.setOutage(false);
+    earlier.close();
+    waiter.get().check();
+    assertEquals(1, count(WatchRequest.class));
+  }
+
+  @Test
+  void readThatEndsTheWaitNeedsARenewal() throws Exception {
+    Lease earlier = startWaiter();
+    cluster.on(RenewRequest.class, request -> RenewResponse.newBuilder());
+    earlier.close();
+    assertEquals(Reason.UNKNOWN, failure(LeaseLostException.class).reason());
+  }
+
+  @Test
+  void waiterWithoutASecondThreadStillReads() throws Exception {
+    var end = new CompletableFuture<Void>();
+    try {
+      while (client.calls.threads.tryStartWaiter(end::join) != null) {
+        // Use up the threads.
+      }
+      startWaiter().close();
+      waiter.get().check();
+    } finally {
+      end.complete(null);
+    }
+  }
+
+  @Test
+  void suspendStartsAgainBehindTheNewerGrants() throws Exception {
+    Lease earlier = startWaiter();
+    Lease newer = client.hold("c/shared/8", LONG.withTtl(Duration.ofHours(24)));
+    cluster.advanceMinutes(61);
+    eventually(() -> count(WatchRequest.class) == 2);
+    earlier.close();
+    awaitLists(2);
+    assertFalse(waiter.isDone());
+    newer.close();
+    assertTrue(waiter.get().sequencers().get(0).token() > newer.token());
+  }
+
+  @Test
+  void missingRightNamesTheRule() throws Exception {
+    startWaiter();
+    cluster.on(ListRequest.class, request -> FakeCluster.error(Status.PERMISSION_DENIED, Map.of()));
+    assertSays("read = [\"c/\"]", failure(CallFailedException.class));
+    var first = assertThrows(CallFailedException.class, () -> client.holdExclusive("c"));
+    assertEquals(Status.Code.PERMISSION_DENIED, first.code());
+    assertSays("read = [\"c/\"]", first);
+  }
+
+  @Test
+  void interruptReleasesTheGrant() throws Exception {
+    startWaiter();
+    thread.interrupt();
+    failure(InterruptedException.class);
+    eventually(cluster.watches::isEmpty);
+  }
+
+  @Test
+  void shutdownDoesNotWaitForAWaiter() throws Exception {
+    startWaiter();
+    client.beginShutdown(HOUR).close();
+    failure(ClientClosedException.class);
+  }
+
+  @Test
+  void maximumBeginsAfterTheWait() throws Exception {
+    Lease earlier = client.hold(EXCLUSIVE, LONG);
+    var shared =
+        new FutureTask<>(() -> client.holdShared("c", LONG.withAtMost(Duration.ofMinutes(5))));
+    Threads.daemon("shared", shared).start();
+    eventually(() -> !cluster.watches.isEmpty());
+    cluster.advanceMinutes(10);
+    send(events(WATCH_EVENT_KIND_EXPIRED, earlier.resource()));
+    shared.get().check();
+    cluster.advanceMinutes(6);
+    assertEquals(
+        Reason.MAXIMUM_HOLD, assertThrows(LeaseLostException.class, shared.get()::check).reason());
+  }
+}
