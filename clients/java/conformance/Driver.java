@@ -12,6 +12,7 @@ import fencepost.client.ClientClosedException;
 import fencepost.client.ClientOptions;
 import fencepost.client.CurrentHolder;
 import fencepost.client.Event;
+import fencepost.client.ExclusiveLease;
 import fencepost.client.FencepostClient;
 import fencepost.client.HoldOptions;
 import fencepost.client.Holders;
@@ -23,6 +24,7 @@ import fencepost.client.LockState;
 import fencepost.client.MemoryCluster;
 import fencepost.client.NotAcquiredException;
 import fencepost.client.TicketRefusedException;
+import fencepost.guard.FencingTokens;
 import fencepost.guard.InvalidArgumentException;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
@@ -180,6 +182,7 @@ public final class Driver {
     private final List<Thread> changes = new CopyOnWriteArrayList<>();
 
     private volatile LeaseGroup heldGroup;
+    private volatile ExclusiveLease heldExclusive;
 
     Command(JsonObject fields) {
       this.fields = fields;
@@ -206,6 +209,8 @@ public final class Driver {
           case "hold_slot" ->
               keep(client.holdSlot(text("resource"), fields.get("slots").getAsInt(), options()));
           case "hold_all" -> holdAll();
+          case "hold_shared" -> keep(client.holdShared(text("resource"), options()));
+          case "hold_exclusive" -> holdExclusive();
           case "hold_many" -> holdMany();
           case "cycle" -> cycle();
           case "inspect" -> inspect(client);
@@ -242,7 +247,11 @@ public final class Driver {
       } catch (InterruptedException e) {
         finish("cancelled");
       } catch (LeaseLostException e) {
-        finish("released", "lost", true, "reason", e.reason().toString());
+        if (leases.isEmpty() && heldExclusive == null) {
+          finish("error", "kind", "lost", "message", e.getMessage(), "temporary", e.isTemporary());
+        } else {
+          finish("released", "lost", true, "reason", e.reason().toString());
+        }
       } catch (InvalidArgumentException e) {
         finish("error", describe(e));
       } catch (ClientClosedException e) {
@@ -292,7 +301,9 @@ public final class Driver {
       var announced = new CompletableFuture<Void>();
       Runnable callback = () -> announced.thenRun(() -> emit("running_out"));
       try {
-        if (hold.heldGroup == null) {
+        if (hold.heldExclusive != null) {
+          hold.heldExclusive.onRunningOut(duration("notice_ms"), callback);
+        } else if (hold.heldGroup == null) {
           hold.leases.get(0).onRunningOut(duration("notice_ms"), callback);
         } else {
           hold.heldGroup.onRunningOut(duration("notice_ms"), callback);
@@ -319,10 +330,16 @@ public final class Driver {
       Command hold = running.get(id);
       try {
         if (text("op").equals("detach")) {
+          if (hold.heldExclusive != null) {
+            throw new InvalidArgumentException(
+                "lease", "has no method to detach it, which would break the order");
+          }
           emit("detached", "ticket", hold.leases.get(0).detach(duration("keep_ms")));
           return;
         }
-        if (hold.heldGroup == null) {
+        if (hold.heldExclusive != null) {
+          hold.heldExclusive.moveAtMost(duration("at_most_ms"));
+        } else if (hold.heldGroup == null) {
           hold.leases.get(0).moveAtMost(duration("at_most_ms"));
         } else {
           hold.heldGroup.moveAtMost(duration("at_most_ms"));
@@ -340,16 +357,30 @@ public final class Driver {
       try (LeaseGroup group = client.holdAll(resources, options())) {
         heldGroup = group;
         leases.addAll(group.leases());
-        emit(
-            "held_all",
-            "leases",
-            group.leases().stream()
-                .map(it -> Map.of("resource", it.resource(), "token", Long.toString(it.token())))
-                .toList());
+        emitHeldAll(group);
         group.onLost(this::emitLoss);
         awaitRelease();
       }
       finish("released", "lost", false);
+    }
+
+    private void holdExclusive() throws NotAcquiredException, InterruptedException {
+      try (ExclusiveLease lease = client.holdExclusive(text("resource"), options())) {
+        heldExclusive = lease;
+        emitHeldAll(lease);
+        lease.onLost(this::emitLoss);
+        awaitRelease();
+      }
+      finish("released", "lost", false);
+    }
+
+    private void emitHeldAll(FencingTokens tokens) {
+      emit(
+          "held_all",
+          "leases",
+          tokens.sequencers().stream()
+              .map(it -> Map.of("resource", it.resource(), "token", Long.toString(it.token())))
+              .toList());
     }
 
     private void holdMany() throws Exception {
@@ -433,6 +464,10 @@ public final class Driver {
 
     private boolean isHeld() {
       try {
+        if (heldExclusive != null) {
+          heldExclusive.check();
+          return true;
+        }
         leases.forEach(Lease::check);
         return !leases.isEmpty();
       } catch (LeaseLostException e) {
@@ -441,6 +476,9 @@ public final class Driver {
     }
 
     private Duration remaining() {
+      if (heldExclusive != null) {
+        return heldExclusive.remaining();
+      }
       if (heldGroup != null) {
         return heldGroup.remaining();
       }

@@ -1,7 +1,11 @@
 package fencepost.stacks;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.stream.Collectors.joining;
 
+import fencepost.client.FencepostClient;
+import fencepost.client.HoldOptions;
+import fencepost.client.LeaseLostException;
 import fencepost.guard.FencedBlock;
 import fencepost.guard.FencingTokens;
 import fencepost.guard.ForeignTokenException;
@@ -15,6 +19,7 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Map;
 import java.util.Optional;
@@ -29,11 +34,18 @@ final class Interpreter {
           MissingTableException.class, "missing",
           TransactionMisuseException.class, "usage",
           InvalidArgumentException.class, "invalid",
+          LeaseLostException.class, "lost",
           UnsupportedOperationException.class, "unsupported");
 
   private final BufferedReader input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
   private final PrintStream output = new PrintStream(System.out, true, UTF_8);
   private final Stack stack;
+
+  /** Null until the first hold, so that the other commands need no cluster. */
+  private FencepostClient client;
+
+  /** The value that the library has returned, during a hold. */
+  private FencingTokens held;
 
   /** The error of the command {@code fail}. */
   private static final class Failure extends RuntimeException {
@@ -85,6 +97,15 @@ final class Interpreter {
           stack.insert(Long.parseLong(fields[2]));
         }
         case "repeat" -> repeat(fields);
+        case "hold" -> {
+          held = hold(fields);
+          return "ok\t" + held.sequencers().get(0).token();
+        }
+        case "release" -> release();
+        case "execute" -> stack.execute(fields[1]);
+        case "query" -> {
+          return "ok" + stack.query(fields[1]).stream().map(n -> "\t" + n).collect(joining());
+        }
         default -> throw new IllegalArgumentException("unknown command " + fields[0]);
       }
       return "ok";
@@ -101,6 +122,31 @@ final class Interpreter {
     return error + (error.getCause() == null ? "" : ": " + withCauses(error.getCause()));
   }
 
+  private FencingTokens hold(String[] fields) throws Exception {
+    if (client == null) {
+      client = FencepostClient.fromEnv();
+    }
+    var options =
+        HoldOptions.defaults()
+            .withTtl(Duration.ofMillis(Long.parseLong(fields[3])))
+            .withWait(Duration.ofMillis(Long.parseLong(fields[4])));
+    return switch (fields[1]) {
+      case "shared" -> client.holdShared(fields[2], options);
+      case "exclusive" -> client.holdExclusive(fields[2], options);
+      default -> throw new IllegalArgumentException("unknown side " + fields[1]);
+    };
+  }
+
+  private void release() throws Exception {
+    try {
+      ((AutoCloseable) held).close();
+    } catch (LeaseLostException e) {
+      // The hold has ended all the same.
+    } finally {
+      held = null;
+    }
+  }
+
   private void repeat(String[] fields) throws Exception {
     FencedBlock<Exception> increment = () -> stack.save(stack.read() + 1);
     int count = Integer.parseInt(fields[1]);
@@ -113,7 +159,10 @@ final class Interpreter {
     }
   }
 
-  private static FencingTokens tokens(String[] fields, int start, long increase) {
+  private FencingTokens tokens(String[] fields, int start, long increase) {
+    if (fields.length == start + 1 && fields[start].equals("held")) {
+      return held;
+    }
     var tokens = new ArrayList<Sequencer>();
     for (int at = start; at < fields.length; at += 3) {
       Optional<String> issuer = Optional.of(fields[at]).filter(name -> !name.isEmpty());

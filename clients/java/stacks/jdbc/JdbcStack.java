@@ -7,6 +7,8 @@ import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
 import java.sql.Savepoint;
+import java.util.ArrayList;
+import java.util.List;
 
 /** An application with one JDBC connection. */
 final class JdbcStack implements Stack {
@@ -27,6 +29,7 @@ final class JdbcStack implements Stack {
 
   @Override
   public void begin(FencedBlock<Exception> block) throws Exception {
+    replaceIfDisconnected();
     connection.setAutoCommit(false);
     try {
       block.run();
@@ -53,9 +56,7 @@ final class JdbcStack implements Stack {
 
   @Override
   public void fenced(FencingTokens tokens, FencedBlock<Exception> block) throws Exception {
-    if (connection.isClosed()) {
-      connection = DriverManager.getConnection(Stack.url());
-    }
+    replaceIfDisconnected();
     Connection outer = connection;
     try {
       guard.fenced(
@@ -92,6 +93,31 @@ final class JdbcStack implements Stack {
   @Override
   public void insert(long entry) throws SQLException {
     update("INSERT INTO entries (id) VALUES (?)", entry);
+  }
+
+  @Override
+  public void execute(String sql) throws SQLException {
+    try (var statement = connection.createStatement()) {
+      statement.execute(sql);
+    }
+  }
+
+  @Override
+  public List<Long> query(String sql) throws SQLException {
+    var column = new ArrayList<Long>();
+    try (var statement = connection.createStatement();
+        var row = statement.executeQuery(sql)) {
+      while (row.next()) {
+        column.add(row.getLong(1));
+      }
+    }
+    return column;
+  }
+
+  private void replaceIfDisconnected() throws SQLException {
+    if (connection.isClosed()) {
+      connection = DriverManager.getConnection(Stack.url());
+    }
   }
 
   private void update(String sql, long value) throws SQLException {

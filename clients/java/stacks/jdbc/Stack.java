@@ -3,6 +3,7 @@ package fencepost.stacks;
 import fencepost.guard.FencedBlock;
 import fencepost.guard.FencingTokens;
 import java.net.URI;
+import java.util.List;
 
 /** The commands of tests/support/stacks.rs, as one application carries them out. */
 interface Stack {
@@ -21,6 +22,15 @@ interface Stack {
   void save(long balance) throws Exception;
 
   void insert(long entry) throws Exception;
+
+  default void execute(String sql) throws Exception {
+    throw new UnsupportedOperationException("the stack runs no plain SQL");
+  }
+
+  /** Returns the first column of each row. */
+  default List<Long> query(String sql) throws Exception {
+    throw new UnsupportedOperationException("the stack runs no plain SQL");
+  }
 
   /** Returns DATABASE_URL as a JDBC URL. */
   static String url() {
