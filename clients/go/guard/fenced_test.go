@@ -291,3 +291,18 @@ func TestNameInAMessageIsNoErrorCode(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalOfALargeGroupTakesTwoReadsInPostgreSQL(t *testing.T) {
+	var fence Sequencers
+	for i := range 257 {
+		fence = append(fence, Sequencer{"prod", fmt.Sprintf("%03d", i), 5})
+	}
+	db := recorder{count: 256, rows: [][]driver.Value{{int64(200)}, {"prod", int64(6)}}}
+	var refusal *GroupError
+	if err := db.fenced(t, fence, inPostgres); !errors.As(err, &refusal) || refusal.Resource != "200" {
+		t.Fatalf("got %v, want a refusal of 200", err)
+	}
+	if !slices.Equal(db.log[3:], []string{"SELECT 200", "ROLLBACK"}) {
+		t.Errorf("the last statements are %q", db.log[3:])
+	}
+}

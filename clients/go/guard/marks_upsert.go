@@ -3,6 +3,8 @@ package guard
 import (
 	"cmp"
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -18,9 +20,13 @@ const (
 	upsertOne      = upsertInto + "VALUES ($1, $2, $3)" + upsertEnd
 	// Each parameter has one line for each mark; names have no control characters. Unlike an array, a text
 	// suits every driver, and groups of all sizes share one prepared statement.
-	upsertMany = upsertInto + "SELECT resource, issuer, CAST(token AS bigint)" +
-		" FROM unnest(string_to_array($1, chr(10)), string_to_array($2, chr(10)), string_to_array($3, chr(10)))" +
-		" WITH ORDINALITY AS presented (resource, issuer, token, position) ORDER BY position" + upsertEnd
+	fromPresented = " FROM unnest(string_to_array($1, chr(10)), string_to_array($2, chr(10)), string_to_array($3, chr(10)))" +
+		" WITH ORDINALITY AS presented (resource, issuer, token, position)"
+	upsertMany = upsertInto + "SELECT resource, issuer, CAST(token AS bigint)" + fromPresented + " ORDER BY position" + upsertEnd
+
+	// firstRefused returns an index of the batch.
+	firstRefused = "SELECT presented.position - 1" + fromPresented + " JOIN %s AS mark ON mark.resource = presented.resource" +
+		" WHERE mark.issuer <> presented.issuer OR mark.token > CAST(presented.token AS bigint) ORDER BY 1 LIMIT 1"
 )
 
 // upsert raises the marks of a batch with one statement.
@@ -29,11 +35,7 @@ func (m marks) upsert(ctx context.Context, tx transaction, batch []Sequencer) er
 	if m.dialect == SQLite {
 		query = upsertInSQLite
 	} else if len(batch) > 1 {
-		query, args = upsertMany, []any{
-			join(batch, "\n", func(s Sequencer) string { return s.Resource }),
-			join(batch, "\n", func(s Sequencer) string { return s.Issuer }),
-			join(batch, "\n", func(s Sequencer) string { return strconv.FormatInt(s.Token, 10) }),
-		}
+		query, args = upsertMany, presented(batch)
 	}
 	query = m.sql(query)
 	if m.dialect == PostgreSQL && tx.preparesEachTime() {
@@ -46,7 +48,23 @@ func (m marks) upsert(ctx context.Context, tx transaction, batch []Sequencer) er
 	if err != nil && !(m.dialect == SQLite && refusedByTrigger.MatchString(err.Error())) {
 		return m.translate(err)
 	}
-	return cmp.Or(m.findRefusal(ctx, tx, batch), m.translate(cmp.Or(err, errUnchanged)))
+	// Reading each mark would take up to 257 round trips for an exclusive holder, while all marks are locked.
+	first := 0
+	if len(batch) > 2 {
+		if err := tx.row(ctx, m.sql(firstRefused), presented(batch)...).Scan(&first); err != nil && !errors.Is(err, sql.ErrNoRows) {
+			return m.translate(err)
+		}
+	}
+	return cmp.Or(m.findRefusal(ctx, tx, batch[first:]), m.translate(cmp.Or(err, errUnchanged)))
+}
+
+// presented returns the parameters of fromPresented.
+func presented(batch []Sequencer) []any {
+	return []any{
+		join(batch, "\n", func(s Sequencer) string { return s.Resource }),
+		join(batch, "\n", func(s Sequencer) string { return s.Issuer }),
+		join(batch, "\n", func(s Sequencer) string { return strconv.FormatInt(s.Token, 10) }),
+	}
 }
 
 // withLiterals replaces the placeholders of PostgreSQL. Texts become hexadecimal digits, which need no escaping.
