@@ -181,7 +181,7 @@ func sendAcquire(ctx context.Context, conn *connection, request *pb.AcquireReque
 func (h *hold) accept(ctx context.Context, lease *Lease, outcome *pb.AcquireResponse, firstSent time.Duration, deadline *time.Time) error {
 	switch granted, left := outcome.GetGranted(), outcome.GetLeft().GetHow(); {
 	case granted != nil:
-		lease.issuer = outcome.Header.Issuer
+		lease.issuer, lease.clusterID = outcome.Header.Issuer, outcome.Header.ClusterId
 		return h.acceptGrant(ctx, lease, granted, firstSent, deadline)
 	case outcome.GetHeld().GetHolder() != "":
 		return errorf("%w: %q is held by %q%s", ErrNotAcquired, lease.resource, outcome.GetHeld().Holder, h.ownHolderHint(lease.resource))

@@ -38,7 +38,7 @@ type Client struct {
 	events       *eventQueue // nil without a listener
 	log          *logger
 	slotCallers  *slotCallers
-	slotWatches  atomic.Int64 // how many are open
+	watches      atomic.Int64 // how many watches of prefixes are open
 	inBubble     bool         // the client belongs to a bubble of testing/synctest
 
 	mu      sync.Mutex      // orders the start of an operation and Close

@@ -12,9 +12,9 @@ import (
 // Do not write with this lease afterwards: [Lease.Check] fails. The context of the work stays valid, so
 // that the work can send the ticket. Neither the end of the hold nor [Client.Close] releases the lock.
 //
-// An [InvalidError] changes nothing. It refuses keep, a lease of [Client.HoldAll], or one that is within
-// the time of [WithAtLeast]. After any other error, there is no ticket, the context of the work has
-// ended, and the client releases the lock.
+// An [InvalidError] changes nothing. It refuses keep, a lease of [Client.HoldAll] or [Client.HoldShared],
+// or one that is within the time of [WithAtLeast]. After any other error, there is no ticket, the context
+// of the work has ended, and the client releases the lock.
 func (l *Lease) Detach(ctx context.Context, keep time.Duration) (string, error) {
 	if err := l.beginDetach(keep); err != nil {
 		return "", err
@@ -41,6 +41,8 @@ func (l *Lease) beginDetach(keep time.Duration) error {
 		return invalid("keep", "must be 100ms to 24h, not %v", keep)
 	case l.owner.isGroup:
 		return invalid("lease", "a lease of HoldAll cannot be detached, because several resources cannot move together")
+	case l.owner.isSharedLock:
+		return invalid("lease", whyNoMove)
 	case l.checkLocked(now) != nil:
 		return l.ended
 	case now < l.keepUntil:

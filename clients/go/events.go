@@ -122,12 +122,15 @@ func (h *hold) reportOutcome(err error) {
 
 // reasonOf takes the error of an [EventNotAcquired].
 func (c *Client) reasonOf(err error) Reason {
+	loss, isLoss := err.(*LostError) // during the wait for a shared lock
 	switch failure, isCall := err.(*CallError); {
 	case err == nil:
 		return ReasonBusy
 	case isCall && failure.status == statusNoTickets:
 		return ReasonOther
 	case isCall && isRetryable(err) && failure.status.Code() != codes.ResourceExhausted && failure.status != errStartAgain.status:
+		return ReasonUnavailable
+	case c.router.isFailing() && isLoss && loss.Reason == LossNotRenewed:
 		return ReasonUnavailable
 	case c.router.isFailing() && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrNotAcquired)):
 		return ReasonUnavailable // The caller's deadline, or an earlier lease of a group, has ended first.

@@ -140,6 +140,32 @@ func ExampleClient_HoldAll() {
 	// holding accounts/7
 }
 
+// Uploads run together, and the collector runs alone. Both pass their lease to guard.Fenced.
+func ExampleClient_HoldShared() {
+	cluster := fenceposttest.NewIsolatedCluster()
+	defer cluster.Close()
+	ctx, uploader, collector := context.Background(), cluster.Client(), cluster.Client()
+	collect := func(ctx context.Context, lease *fencepost.ExclusiveLease) error {
+		fmt.Println("collecting in", lease.Name())
+		return nil
+	}
+
+	err := uploader.HoldShared(ctx, "catalog", func(ctx context.Context, lease *fencepost.Lease) error {
+		err := collector.HoldExclusive(ctx, "catalog", collect)
+		fmt.Println("busy during an upload:", errors.Is(err, fencepost.ErrNotAcquired))
+		return nil
+	}, fencepost.WithWait(time.Minute))
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := collector.HoldExclusive(ctx, "catalog", collect, fencepost.WithWait(time.Minute)); err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// busy during an upload: true
+	// collecting in catalog
+}
+
 // A refusal does not mean that the work is done. The README shows the whole worker, which then falls back to Hold.
 func ExampleClient_Resume() {
 	cluster := fenceposttest.NewIsolatedCluster()

@@ -37,6 +37,15 @@ func (g *Group) String() string { return fmt.Sprint(g.leases) }
 // MarshalJSON returns an array of the leases.
 func (g *Group) MarshalJSON() ([]byte, error) { return json.Marshal(g.leases) }
 
+// String returns the resource of the grant and its token.
+func (e *ExclusiveLease) String() string { return e.lease.String() }
+
+// MarshalJSON returns an object with the strings "name", "token", "holder" and "issuer".
+func (e *ExclusiveLease) MarshalJSON() ([]byte, error) {
+	l := e.lease
+	return json.Marshal(map[string]string{"name": e.name, "token": strconv.FormatUint(l.token, 10), "holder": l.holder, "issuer": l.issuer})
+}
+
 // String returns the endpoints.
 func (c *Client) String() string { return "fencepost.Client(" + c.router.addresses() + ")" }
 

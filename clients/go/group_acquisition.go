@@ -89,14 +89,10 @@ func (h *hold) tryAll(ctx context.Context, resources []string, deadline time.Tim
 	return tries, failed
 }
 
-// keep makes the lease of a try part of the hold.
+// keep makes the lease of a try part of the hold, and reports it.
 func (h *hold) keep(lease *Lease) {
-	lease.mu.Lock()
-	if lease.notify = h.notify; lease.ended != nil {
-		h.notify(lease.ended)
-	}
-	lease.mu.Unlock()
-	h.leases, h.awaited = append(h.leases, lease), lease.resource
+	h.adopt(lease)
+	h.awaited = lease.resource
 	h.reportOutcome(nil)
 }
 

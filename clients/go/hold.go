@@ -64,6 +64,8 @@ type hold struct {
 	isGroup bool
 	notices notices
 	outage  *outageReporter // nil unless the hold is a candidate for leader
+	// isSharedLock is set on both sides of a shared lock.
+	isSharedLock bool
 	// abandoned is the cleanup that the hold waits for if it fails, and grace is how long.
 	abandoned []*cleanupJob
 	grace     time.Duration
@@ -147,6 +149,16 @@ func (h *hold) lock(ctx, parent context.Context, resource string, acquire func(c
 		}
 	}
 	return err
+}
+
+// adopt adds a lease whose loss has not concerned the hold so far.
+func (h *hold) adopt(lease *Lease) {
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	if lease.notify = h.notify; lease.ended != nil {
+		h.notify(lease.ended)
+	}
+	h.leases = append(h.leases, lease)
 }
 
 func (h *hold) abandon(job *cleanupJob, grace time.Duration) {

@@ -118,13 +118,16 @@ func (f *follower) apply(message *pb.WatchResponse) {
 	f.publish()
 }
 
+var grantEnds = map[pb.WatchEventKind]pb.EndedHow{
+	pb.WatchEventKind_WATCH_EVENT_KIND_RELEASED:   pb.EndedHow_ENDED_HOW_RELEASED,
+	pb.WatchEventKind_WATCH_EVENT_KIND_EXPIRED:    pb.EndedHow_ENDED_HOW_EXPIRED,
+	pb.WatchEventKind_WATCH_EVENT_KIND_REVOKED:    pb.EndedHow_ENDED_HOW_REVOKED,
+	pb.WatchEventKind_WATCH_EVENT_KIND_SUPERSEDED: pb.EndedHow_ENDED_HOW_SUPERSEDED,
+}
+
 func endsGrant(event *pb.WatchEvent) bool {
-	switch event.Kind {
-	case pb.WatchEventKind_WATCH_EVENT_KIND_RELEASED, pb.WatchEventKind_WATCH_EVENT_KIND_EXPIRED,
-		pb.WatchEventKind_WATCH_EVENT_KIND_REVOKED, pb.WatchEventKind_WATCH_EVENT_KIND_SUPERSEDED:
-		return true
-	}
-	return false
+	_, found := grantEnds[event.Kind]
+	return found
 }
 
 // publish replaces a value that the loop has not taken yet.

@@ -21,6 +21,7 @@ type Lease struct {
 	client                   *Client
 	owner                    *hold
 	resource, holder, issuer string
+	clusterID                string // empty after a resume
 	token                    uint64
 	ttl                      time.Duration
 	notify                   context.CancelCauseFunc
@@ -183,6 +184,13 @@ func (l *Lease) lose(reason LossReason, cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.loseLocked(reason, cause)
+}
+
+// loseUnlessFrom takes the cluster of a response. Another cluster knows nothing about the grants before this one.
+func (l *Lease) loseUnlessFrom(clusterID string) {
+	if clusterID != l.clusterID {
+		l.lose(LossUnknown, errors.New("another cluster has answered"))
+	}
 }
 
 func (l *Lease) loseLocked(reason LossReason, cause error) {

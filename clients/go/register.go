@@ -59,6 +59,9 @@ func (c *Client) admit(ctx context.Context, fence guard.Fence, once bool) error 
 }
 
 func onlySequencer(fence guard.Fence) (s guard.Sequencer, _ error) {
+	if _, isExclusive := fence.(*ExclusiveLease); isExclusive {
+		return s, invalid("fence", "an exclusive holder must raise the marks of both sides; use a fenced transaction, such as guard.Fenced")
+	}
 	if value := reflect.ValueOf(fence); fence == nil || value.Kind() == reflect.Pointer && value.IsNil() || len(fence.Sequencers()) != 1 {
 		return s, invalid("fence", "must have exactly one token")
 	}

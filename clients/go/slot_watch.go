@@ -9,13 +9,6 @@ import (
 	pb "fencepost.invalid/fencepost/fencepostv1"
 )
 
-const (
-	// watchedListInterval limits the delay if a watch falls silent.
-	watchedListInterval = time.Second
-	// maxSlotWatches leaves most of a node's 1,000 watches to callers that cannot poll instead.
-	maxSlotWatches = 100
-)
-
 // A slotWatch tells the first waiter of a semaphore which slots have become free. This is only a
 // hint: the cluster decides each Acquire, and the waiter polls while the watch does not work.
 type slotWatch struct {
@@ -31,26 +24,10 @@ func newSlotWatch(slots []string) *slotWatch {
 	return &slotWatch{slots: slots, changed: make(chan struct{}, 1), freed: map[string]bool{}}
 }
 
-// run watches until ctx ends or the stream fails. It makes one attempt, and the router does not learn
-// of a failure, because a healthy node may refuse or evict a watch.
+// run watches until ctx ends or the stream fails.
 func (w *slotWatch) run(ctx context.Context, c *Client, prefix string, after *pb.Cursor) {
-	defer c.slotWatches.Add(-1)
-	if c.slotWatches.Add(1) > maxSlotWatches {
-		return
-	}
-	defer w.update(false, nil)
-	a := c.newAttempts(callOptions{waits: true, timeout: urgentTimeout})
-	a.node = c.router.current.Load()
-	_, _ = a.send(ctx, func(ctx context.Context, conn *connection) (response, error) {
-		stream, err := conn.Watch(ctx, &pb.WatchRequest{What: &pb.WatchRequest_Prefix{Prefix: prefix}, After: after})
-		for err == nil {
-			var message *pb.WatchResponse
-			if message, err = stream.Recv(); err == nil {
-				w.update(true, message.Events)
-			}
-		}
-		return nil, err
-	})
+	c.watchPrefix(ctx, prefix, after, func(message *pb.WatchResponse) { w.update(true, message.Events) })
+	w.update(false, nil)
 }
 
 func (w *slotWatch) update(isAlive bool, events []*pb.WatchEvent) {

@@ -97,18 +97,18 @@ func TestFirstWaiterPollsIfTheNodeOfItsWatchFreezes(t *testing.T) {
 
 func TestClientLimitsItsWatchesOfSlots(t *testing.T) {
 	var opened atomic.Int64
-	slotWatches(3*maxSlotWatches, func(request *pb.WatchRequest, stream grpc.ServerStream) error {
+	slotWatches(3*maxPrefixWatches, func(request *pb.WatchRequest, stream grpc.ServerStream) error {
 		opened.Add(1)
 		return staySilent(request, stream)
 	}).simulate(t, fullUntil(time.Hour), func(f *fake) {
 		for range 2 {
 			var group sync.WaitGroup
-			for range maxSlotWatches + 5 {
+			for range maxPrefixWatches + 5 {
 				group.Go(func() { f.wantError(f.runSlot(f.mustNotRun, 50*ms), ErrNotAcquired) })
 			}
 			group.Wait()
 			time.Sleep(ms)
-			equal(f, opened.Swap(0), maxSlotWatches)
+			equal(f, opened.Swap(0), maxPrefixWatches)
 		}
 	})
 }

@@ -220,25 +220,27 @@ func (s *slotSearch) spare(ctx context.Context, ahead int) (free []string, other
 	if ahead >= s.slots {
 		return nil, true, nil
 	}
-	held, err := s.list(ctx)
+	found, err := s.list(ctx, s.prefix(), maxListPage, s.waitEnd)
 	if err != nil {
 		return nil, false, err
 	}
+	held := found.grants
+	s.listedAt = found.cursor
 	for n := s.slots; n < maxSlots && !s.warned; n++ {
-		if s.warned = held[s.slot(n)]; s.warned {
+		if s.warned = held[s.slot(n)] != nil; s.warned {
 			s.client.log.warn("another client uses more slots, and the largest number is the limit", "held", s.slot(n), "slots", s.slots)
 		}
 	}
 	free = s.slotsExcept(held)
-	if isFirst := s.turn != nil && await(ctx, s.turn.done, 0) && s.turn.err == nil; isFirst || !held[s.queue()] {
+	if isFirst := s.turn != nil && await(ctx, s.turn.done, 0) && s.turn.err == nil; isFirst || held[s.queue()] == nil {
 		return free, false, nil
 	}
 	return free[min(max(ahead, 1), len(free)):], true, nil
 }
 
-func (s *slotSearch) slotsExcept(held map[string]bool) (slots []string) {
+func (s *slotSearch) slotsExcept(held map[string]*pb.Grant) (slots []string) {
 	for n := range s.slots {
-		if !held[s.slot(n)] {
+		if held[s.slot(n)] == nil {
 			slots = append(slots, s.slot(n))
 		}
 	}
@@ -251,41 +253,11 @@ func (s *slotSearch) countAhead(ctx context.Context) (int, error) {
 	if own := s.client.slotCallers.aheadOf(s); own >= s.slots {
 		return own, nil
 	}
-	result, err := s.read(ctx, "Inspect", func(ctx context.Context, conn *connection) (response, error) {
+	result, err := s.read(ctx, "Inspect", s.waitEnd, func(ctx context.Context, conn *connection) (response, error) {
 		return conn.Inspect(ctx, &pb.InspectRequest{Resource: s.queue(), Holder: s.holder})
 	})
 	state, _ := result.(*pb.InspectResponse)
 	return int(cmp.Or(state.GetPosition(), state.GetQueue()+1)), err
-}
-
-// read makes a call that outlasts an outage until the wait ends.
-func (s *slotSearch) read(ctx context.Context, method string, send sendFunc) (response, error) {
-	deadline := deadlineIn(max(time.Until(s.waitEnd), s.callTimeout()))
-	return s.client.call(ctx, callOptions{method: method, deadline: deadline, callLimit: s.client.callLimit}, send)
-}
-
-// list returns the held resources below the prefix.
-func (s *slotSearch) list(ctx context.Context) (map[string]bool, error) {
-	held := map[string]bool{}
-	request := &pb.ListRequest{Prefix: s.prefix(), PageSize: maxListPage}
-	for {
-		result, err := s.read(ctx, "List", func(ctx context.Context, conn *connection) (response, error) {
-			return conn.List(ctx, request)
-		})
-		if err != nil {
-			return nil, err
-		}
-		page := result.(*pb.ListResponse)
-		if request.PageToken == "" {
-			s.listedAt = &pb.Cursor{ClusterId: page.Header.ClusterId, Index: page.Header.AppliedIndex}
-		}
-		for _, grant := range page.Grants {
-			held[grant.Resource] = true
-		}
-		if request.PageToken = page.NextPageToken; request.PageToken == "" {
-			return held, nil
-		}
-	}
 }
 
 func (s *slotSearch) joinQueue(ctx context.Context) {

@@ -56,8 +56,8 @@ func (c connection) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string,
 }
 
 // A watch reports the current holder, first immediately and then after each change. It keeps no
-// history, because a follower needs only the latest state. A watch of a prefix reports only
-// which resources have become free, for the first waiter of a semaphore.
+// history, because a follower needs only the latest state. A watch of a prefix reports which
+// grants have ended, for the waiters of semaphores and shared locks.
 type watch struct {
 	grpc.ClientStream // nil: the client calls only the methods below
 	ctx               context.Context
@@ -88,7 +88,7 @@ func (w *watch) RecvMsg(reply any) error {
 	}
 	w.changed = w.issuer.nextChange()
 	if w.prefix != "" {
-		reply.(*pb.WatchResponse).Events, w.index = w.issuer.freedSince(w.prefix, w.index)
+		reply.(*pb.WatchResponse).Events, w.index = w.issuer.endedSince(w.prefix, w.index)
 		return nil
 	}
 	// For a free resource, this is a grant without a holder and a token.

@@ -251,7 +251,7 @@ func (s *issuer) inspect(resource, holder string) *pb.InspectResponse {
 	if l.grant.expiry != nil {
 		remaining = max(time.Until(l.grant.expiresAt), 0)
 	}
-	held := &pb.Grant{Holder: l.grant.holder, Token: &pb.Token{Value: l.grant.token}, RemainingMs: uint64(remaining.Milliseconds())}
+	held := &pb.Grant{Resource: resource, Holder: l.grant.holder, Token: &pb.Token{Value: l.grant.token}, RemainingMs: uint64(remaining.Milliseconds())}
 	position := slices.IndexFunc(l.queue, func(w *grant) bool { return w.holder == holder }) + 1
 	return &pb.InspectResponse{Grant: held, Queue: uint32(len(l.queue)), Position: uint32(position)}
 }
@@ -262,7 +262,8 @@ func (s *issuer) list(prefix string) *pb.ListResponse {
 	result := &pb.ListResponse{}
 	for resource := range s.locks {
 		if strings.HasPrefix(resource, prefix) && s.expire(resource) != nil {
-			result.Grants = append(result.Grants, &pb.Grant{Resource: resource})
+			g := s.locks[resource].grant
+			result.Grants = append(result.Grants, &pb.Grant{Resource: resource, Holder: g.holder, Token: &pb.Token{Value: g.token}})
 		}
 	}
 	return result
@@ -287,15 +288,26 @@ func (s *issuer) admit(request *pb.AdmitRequest) *pb.AdmitResponse {
 	return &pb.AdmitResponse{Outcome: &pb.AdmitResponse_Admitted{Admitted: &pb.Admitted{}}}
 }
 
-// freedSince reports the resources with a prefix that have become free after an index, and still are.
-// It also returns the current index.
-func (s *issuer) freedSince(prefix string, after uint64) (events []*pb.WatchEvent, index uint64) {
+var endEvents = map[pb.EndedHow]pb.WatchEventKind{
+	pb.EndedHow_ENDED_HOW_RELEASED:   pb.WatchEventKind_WATCH_EVENT_KIND_RELEASED,
+	pb.EndedHow_ENDED_HOW_EXPIRED:    pb.WatchEventKind_WATCH_EVENT_KIND_EXPIRED,
+	pb.EndedHow_ENDED_HOW_REVOKED:    pb.WatchEventKind_WATCH_EVENT_KIND_REVOKED,
+	pb.EndedHow_ENDED_HOW_SUPERSEDED: pb.WatchEventKind_WATCH_EVENT_KIND_SUPERSEDED,
+}
+
+// endedSince reports the grants below a prefix that have ended after an index, each followed by the
+// current grant of its resource, if there is one. It also returns the current index.
+func (s *issuer) endedSince(prefix string, after uint64) (events []*pb.WatchEvent, index uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	index = s.endCount.Load()
 	for _, ended := range s.endedOrder[max(len(s.endedOrder)-int(index-after), 0):] {
-		if strings.HasPrefix(ended.resource, prefix) && s.locks[ended.resource] == nil {
-			events = append(events, &pb.WatchEvent{Kind: pb.WatchEventKind_WATCH_EVENT_KIND_RELEASED, Resource: ended.resource})
+		if !strings.HasPrefix(ended.resource, prefix) {
+			continue
+		}
+		events = append(events, &pb.WatchEvent{Kind: endEvents[s.ended[ended.token]], Resource: ended.resource, Token: &pb.Token{Value: ended.token}})
+		if l := s.locks[ended.resource]; l != nil {
+			events = append(events, &pb.WatchEvent{Kind: pb.WatchEventKind_WATCH_EVENT_KIND_GRANTED, Resource: ended.resource, Token: &pb.Token{Value: l.grant.token}})
 		}
 	}
 	return events, index

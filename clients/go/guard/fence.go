@@ -9,8 +9,8 @@ import (
 	"fencepost.invalid/fencepost/internal/name"
 )
 
-// A Fence has the tokens that a transaction presents. It is a lease, a handle or a group of the
-// package fencepost, a [Sequencer], or [Sequencers].
+// A Fence has the tokens that a transaction presents. It is a lease, a handle, a group or an exclusive
+// lease of the package fencepost, a [Sequencer], or [Sequencers].
 type Fence interface {
 	Sequencers() []Sequencer
 }
