@@ -18,6 +18,7 @@ import (
 
 	"fencepost.invalid/fencepost"
 	"fencepost.invalid/fencepost/fenceposttest"
+	"fencepost.invalid/fencepost/guard"
 )
 
 type command struct {
@@ -93,6 +94,14 @@ func (c command) fail(err error) {
 	c.emit("error", f)
 }
 
+// A heldLock is a lease or an exclusive lease.
+type heldLock interface {
+	Check() error
+	Remaining() time.Duration
+	RunningOut(notice time.Duration) (<-chan struct{}, error)
+	MoveAtMost(atMost time.Duration) error
+}
+
 // A job is a command that runs until it is released or cancelled.
 type job struct {
 	command
@@ -100,7 +109,7 @@ type job struct {
 	cancel, release     context.CancelFunc
 
 	mu     sync.Mutex
-	leases []*fencepost.Lease
+	leases []heldLock
 	held   context.Context // that of the work
 }
 
@@ -122,6 +131,10 @@ func (j *job) run(client *fencepost.Client) {
 		err = client.HoldSlot(j.cancelled, j.Resource, j.Slots, j.work, j.options()...)
 	case "hold_all":
 		err = client.HoldAll(j.cancelled, j.Resources, j.workWithAll, j.options()...)
+	case "hold_shared":
+		err = client.HoldShared(j.cancelled, j.Resource, j.work, j.options()...)
+	case "hold_exclusive":
+		err = client.HoldExclusive(j.cancelled, j.Resource, j.workAlone, j.options()...)
 	case "resume":
 		err = client.Resume(j.cancelled, j.Ticket, j.work, j.options()...)
 	case "hold_many":
@@ -175,15 +188,28 @@ func (j *job) work(ctx context.Context, lease *fencepost.Lease) error {
 }
 
 func (j *job) workWithAll(ctx context.Context, group *fencepost.Group) error {
-	j.mu.Lock()
-	j.leases, j.held = group.Leases(), ctx
-	j.mu.Unlock()
-	var leases []fields
+	var leases []heldLock
 	for _, lease := range group.Leases() {
-		leases = append(leases, fields{"resource": lease.Resource(), "token": strconv.FormatInt(lease.Token(), 10)})
+		leases = append(leases, lease)
 	}
-	j.emit("held_all", fields{"leases": leases})
+	j.announceAll(ctx, group, leases...)
 	return j.keep(ctx)
+}
+
+func (j *job) workAlone(ctx context.Context, lease *fencepost.ExclusiveLease) error {
+	j.announceAll(ctx, lease, lease)
+	return j.keep(ctx)
+}
+
+func (j *job) announceAll(held context.Context, fence guard.Fence, leases ...heldLock) {
+	j.mu.Lock()
+	j.leases, j.held = leases, held
+	j.mu.Unlock()
+	var pairs []fields
+	for _, s := range fence.Sequencers() {
+		pairs = append(pairs, fields{"resource": s.Resource, "token": strconv.FormatInt(s.Token, 10)})
+	}
+	j.emit("held_all", fields{"leases": pairs})
 }
 
 // keep reports a loss, and returns after a release or a cancellation.
@@ -257,14 +283,19 @@ func (j *job) isLost() bool {
 	return errors.Is(context.Cause(j.held), fencepost.ErrLost)
 }
 
-func (j *job) firstLease() *fencepost.Lease {
+func (j *job) firstLease() heldLock {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.leases[0]
 }
 
 func (j *job) detach(keep millis) {
-	ticket, err := j.firstLease().Detach(j.cancelled, keep.duration())
+	lease, ok := j.firstLease().(*fencepost.Lease)
+	if !ok { // An application would not compile.
+		j.fail(&fencepost.InvalidError{Field: "lease", Reason: "an exclusive lease has no Detach, because a new token would lose its position in the order"})
+		return
+	}
+	ticket, err := lease.Detach(j.cancelled, keep.duration())
 	j.reply("detached", fields{"ticket": ticket}, err)
 }
 
@@ -417,7 +448,7 @@ func main() {
 			log.Fatal(err)
 		}
 		switch c.Op {
-		case "hold", "elect", "hold_slot", "hold_all", "hold_many", "resume", "follow":
+		case "hold", "elect", "hold_slot", "hold_all", "hold_shared", "hold_exclusive", "hold_many", "resume", "follow":
 			jobs[c.ID] = newJob(c)
 			go jobs[c.ID].run(client)
 		case "check":

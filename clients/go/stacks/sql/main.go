@@ -7,6 +7,7 @@ import (
 	"errors"
 	"log"
 	"os"
+	"slices"
 	"strings"
 
 	"fencepost.invalid/fencepost/guard"
@@ -58,6 +59,32 @@ func (h handle) Save(balance int64) error {
 func (h handle) Insert(entry int64) error {
 	_, err := h.db.ExecContext(ctx, h.sql("INSERT INTO entries (id) VALUES (?)"), entry)
 	return err
+}
+
+func (h handle) Execute(statement string) error {
+	_, err := h.db.ExecContext(ctx, statement)
+	return err
+}
+
+func (h handle) Query(query string) (firstColumn []string, _ error) {
+	rows, err := h.db.(*sql.Tx).QueryContext(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	columns, err := rows.Columns()
+	if err != nil {
+		return nil, err
+	}
+	for rows.Next() {
+		var value string
+		targets := append([]any{&value}, slices.Repeat([]any{new(any)}, len(columns)-1)...)
+		if err := rows.Scan(targets...); err != nil {
+			return nil, err
+		}
+		firstColumn = append(firstColumn, value)
+	}
+	return firstColumn, rows.Err()
 }
 
 func (h handle) sql(query string) string { return strings.Replace(query, "?", h.placeholder, 1) }

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"fencepost.invalid/fencepost"
 	"fencepost.invalid/fencepost/guard"
 )
 
@@ -26,7 +27,22 @@ type Handle interface {
 	Insert(entry int64) error
 }
 
+// A plainSQL is a [Handle] that also has the commands "execute" and "query".
+type plainSQL interface {
+	Execute(statement string) error
+	Query(query string) (firstColumn []string, err error)
+}
+
+// maxLine has room for the 257 fences of a shared lock with the longest names.
+const maxLine = 1 << 20
+
+type session struct {
+	input *bufio.Scanner
+	held  guard.Fence // nil outside a hold
+}
+
 var (
+	errRelease    = errors.New("the hold ends")
 	errFail       = errors.New("the block fails on purpose")
 	errEndOfInput = errors.New("the input has ended")
 )
@@ -34,19 +50,21 @@ var (
 // Serve runs the commands of the standard input.
 func Serve(pool Handle, limits ...string) {
 	fmt.Println(strings.Join(append([]string{"ready"}, limits...), "\t"))
-	if err := serve(bufio.NewScanner(os.Stdin), pool); err != errEndOfInput {
+	s := &session{input: bufio.NewScanner(os.Stdin)}
+	s.input.Buffer(nil, maxLine)
+	if err := s.serve(pool); err != errEndOfInput {
 		log.Fatal("a command has left a block, but none was open")
 	}
 }
 
-// serve runs commands until one leaves the block.
-func serve(input *bufio.Scanner, h Handle) error {
-	for input.Scan() {
-		fields := strings.Split(input.Text(), "\t")
+// serve runs commands until one leaves the block or the hold.
+func (s *session) serve(h Handle) error {
+	for s.input.Scan() {
+		fields := strings.Split(s.input.Text(), "\t")
 		var left error
 		block := func(tx Handle) error {
 			respond(nil)
-			left = serve(input, tx)
+			left = s.serve(tx)
 			return left
 		}
 		var err error
@@ -54,13 +72,13 @@ func serve(input *bufio.Scanner, h Handle) error {
 		case "begin", "savepoint":
 			err = h.Begin(block)
 		case "fenced":
-			err = h.Fenced(parseFence(arguments), block)
+			err = h.Fenced(s.parseFence(arguments), block)
 		case "end":
 			return nil
 		case "fail":
 			return errFail
 		case "raise":
-			err = h.Raise(parseFence(arguments))
+			err = h.Raise(s.parseFence(arguments))
 		case "read":
 			var balance int64
 			if balance, err = h.Read(); err == nil {
@@ -72,7 +90,21 @@ func serve(input *bufio.Scanner, h Handle) error {
 				err = h.Insert(number(arguments[1]))
 			}
 		case "repeat":
-			err = repeat(h, number(arguments[0]), parseFence(arguments[1:]))
+			err = repeat(h, number(arguments[0]), s.parseFence(arguments[1:]))
+		case "hold":
+			left, err = s.hold(h, arguments)
+		case "release":
+			if s.held != nil {
+				return errRelease
+			}
+		case "execute":
+			err = h.(plainSQL).Execute(arguments[0])
+		case "query":
+			var values []string
+			if values, err = h.(plainSQL).Query(arguments[0]); err == nil {
+				fmt.Println(strings.Join(append([]string{"ok"}, values...), "\t"))
+				continue
+			}
 		default:
 			log.Fatal("unknown command: ", command)
 		}
@@ -89,7 +121,8 @@ func serve(input *bufio.Scanner, h Handle) error {
 	return errEndOfInput
 }
 
-func repeat(h Handle, count int64, fence guard.Sequencers) (err error) {
+func repeat(h Handle, count int64, fence guard.Fence) (err error) {
+	rising, isList := fence.(guard.Sequencers) // The token of a hold stays the same.
 	increment := func(tx Handle) error {
 		balance, err := tx.Read()
 		if err != nil {
@@ -98,21 +131,25 @@ func repeat(h Handle, count int64, fence guard.Sequencers) (err error) {
 		return tx.Save(balance + 1)
 	}
 	for ; count > 0 && err == nil; count-- {
-		if len(fence) == 0 {
+		if isList && len(rising) == 0 {
 			err = h.Begin(increment)
 		} else {
 			err = h.Fenced(fence, increment)
 		}
-		for i := range fence {
-			fence[i].Token++
+		for i := range rising {
+			rising[i].Token++
 		}
 	}
 	return err
 }
 
-func parseFence(fields []string) (fence guard.Sequencers) {
-	for s := range slices.Chunk(fields, 3) {
-		fence = append(fence, guard.Sequencer{Issuer: s[0], Resource: s[1], Token: number(s[2])})
+func (s *session) parseFence(fields []string) guard.Fence {
+	if slices.Equal(fields, []string{"held"}) {
+		return s.held
+	}
+	var fence guard.Sequencers
+	for f := range slices.Chunk(fields, 3) {
+		fence = append(fence, guard.Sequencer{Issuer: f[0], Resource: f[1], Token: number(f[2])})
 	}
 	return fence
 }
@@ -142,8 +179,10 @@ func Kind(err error) string {
 		return "stale"
 	case errors.As(err, new(*guard.ForeignTokenError)):
 		return "foreign"
-	case errors.As(err, new(*guard.InvalidError)):
+	case errors.As(err, new(*guard.InvalidError)), errors.As(err, new(*fencepost.InvalidError)):
 		return "invalid"
+	case errors.Is(err, fencepost.ErrLost):
+		return "lost"
 	case errors.Is(err, guard.ErrOldSnapshot):
 		return "snapshot"
 	case errors.Is(err, guard.ErrMissingTable):
