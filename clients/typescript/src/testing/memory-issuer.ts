@@ -9,9 +9,10 @@ import { EndedHow, LeftHow, WatchEventKind } from "../gen/fencepost/v1/issuer_pb
 import type * as v1 from "../gen/fencepost/v1/issuer_pb.js";
 import type { GrantKey } from "../lease.js";
 import { DAY_MS } from "../validate.js";
+import { MemoryHistory, type GrantEvent, type Watcher } from "./memory-history.js";
 
 type AcquireResponse = MessageInitShape<typeof v1.AcquireResponseSchema>;
-type Watcher = (events: MessageInitShape<typeof v1.WatchEventSchema>[]) => void;
+type Ending = "RELEASED" | "EXPIRED" | "REVOKED" | "SUPERSEDED";
 
 /** How many grants that have ended are remembered at most. A real cluster forgets them too. */
 const ENDED_MAX = 131_072;
@@ -33,6 +34,11 @@ interface Lock {
 const outcome = <const Case, const Value>(kind: Case, value: Value) => ({ outcome: { case: kind, value } });
 const granted = ({ token, ttlMs }: Lock, afterWait = false) =>
   outcome("granted", { token: { value: token }, leaseMs: BigInt(ttlMs), afterWait });
+const grantOf = (resource: string, { holder, token }: Lock) => ({ resource, holder, token: { value: token } });
+const eventOf = (kind: Ending | "GRANTED", resource: string, lock: Lock): GrantEvent => ({
+  kind: WatchEventKind[kind],
+  ...grantOf(resource, lock),
+});
 
 export class MemoryIssuer {
   /** Aborted during an outage. */
@@ -42,7 +48,7 @@ export class MemoryIssuer {
   readonly #locks = new Map<string, Lock>();
   /** By token, the oldest first. */
   readonly #ended = new Map<bigint, EndedHow>();
-  readonly #watchers = new Set<{ what: v1.WatchRequest["what"]; notify: Watcher }>();
+  readonly #history = new MemoryHistory();
 
   constructor(
     readonly name: string,
@@ -66,7 +72,6 @@ export class MemoryIssuer {
 
   resume(request: v1.ResumeRequest): MessageInitShape<typeof v1.ResumeResponseSchema> {
     if (!this.#find(request)) return outcome("refused", { how: this.#ended.get(request.token) });
-    this.#remember(request.token, EndedHow.SUPERSEDED);
     const lock = this.#grant(request.resource, request.holder, Number(request.ttlMs));
     lock.resumedBy = request.requestId;
     return granted(lock);
@@ -99,20 +104,21 @@ export class MemoryIssuer {
 
   inspect(resource: string, holder = ""): MessageInitShape<typeof v1.InspectResponseSchema> {
     const lock = this.#locks.get(resource);
-    const header = { appliedIndex: this.#indexOf(resource) };
+    const header = { appliedIndex: this.#history.index };
     if (!lock) return { header };
     const remainingMs = BigInt(Math.ceil(Math.min(DAY_MS, Math.max(0, lock.expiresAt - nowMs()))));
     return {
       header,
-      grant: { holder: lock.holder, token: { value: lock.token }, remainingMs },
+      grant: { remainingMs, ...grantOf(resource, lock) },
       queue: lock.waiters.size,
       position: [...lock.waiters.keys()].indexOf(holder) + 1,
     };
   }
 
   list(prefix: string): MessageInitShape<typeof v1.ListResponseSchema> {
-    const grants = this.#heldBelow(prefix).map((resource) => ({ resource }));
-    return { header: { appliedIndex: this.#indexBelow(prefix) }, grants };
+    const held = [...this.#locks].filter(([resource]) => resource.startsWith(prefix));
+    const grants = held.map(([resource, lock]) => grantOf(resource, lock));
+    return { header: { appliedIndex: this.#history.index }, grants };
   }
 
   admit({ issuer, resource, token, once }: AdmitRequest): MessageInitShape<typeof AdmitResponseSchema> {
@@ -135,20 +141,13 @@ export class MemoryIssuer {
     }
   }
 
-  /** Reports each change. Returns the function that ends this, or nothing if changes after `index` were missed. */
-  watch({ what, after }: v1.WatchRequest, notify: Watcher): (() => void) | undefined {
-    const index = what.case === "prefix" ? this.#indexBelow(what.value) : this.#indexOf(what.value!);
-    if (after?.index !== index) return undefined;
-    const watcher = { what, notify };
-    notify([]);
-    this.#watchers.add(watcher);
-    return () => this.#watchers.delete(watcher);
+  watch(request: v1.WatchRequest, notify: Watcher): (() => void) | undefined {
+    return this.#history.watch(request, notify);
   }
 
   occupy(resource: string, holder: string): bigint {
     const previous = this.#locks.get(resource);
-    if (previous) this.#remember(previous.token, EndedHow.REVOKED);
-    const { token } = this.#grant(resource, holder, Infinity);
+    const { token } = this.#grant(resource, holder, Infinity, "REVOKED");
     previous?.onRevoked?.(EndedHow.REVOKED);
     return token;
   }
@@ -164,20 +163,6 @@ export class MemoryIssuer {
     else action(this.#ended.get(key.token) ?? EndedHow.UNSPECIFIED);
   }
 
-  /** There is no log, so the token stands for the state of a resource. */
-  #indexOf(resource: string): bigint {
-    return this.#locks.get(resource)?.token ?? 0n;
-  }
-
-  /** The same for a prefix. Tokens only grow, so other grants have another sum. */
-  #indexBelow(prefix: string): bigint {
-    return this.#heldBelow(prefix).reduce((sum, resource) => sum + this.#indexOf(resource), 0n);
-  }
-
-  #heldBelow(prefix: string): string[] {
-    return [...this.#locks.keys()].filter((resource) => resource.startsWith(prefix));
-  }
-
   #find({ resource, holder, token }: GrantKey): Lock | undefined {
     const lock = this.#locks.get(resource);
     return lock?.token === token && lock.holder === holder ? lock : undefined;
@@ -190,16 +175,16 @@ export class MemoryIssuer {
     for (const oldest of [...this.#ended.keys()].slice(0, ENDED_MAX / 2)) this.#ended.delete(oldest);
   }
 
-  /** Replaces the current grant, if there is one, and keeps its waiters. */
-  #grant(resource: string, holder: string, ttlMs: number): Lock {
+  /** Ends the current grant as `how`, if there is one, and keeps its waiters. */
+  #grant(resource: string, holder: string, ttlMs: number, how: Ending = "SUPERSEDED"): Lock {
     const previous = this.#locks.get(resource);
-    previous?.cancelExpiry?.();
+    const ends = previous ? [this.#retire(resource, previous, how)] : [];
     const token = (this.#lastToken = this.nextToken());
     const waiters: Lock["waiters"] = previous?.waiters ?? new Map<never, never>();
     const lock: Lock = { holder, token, ttlMs, expiresAt: Infinity, waiters };
     this.#locks.set(resource, lock);
     if (ttlMs < Infinity) this.#startLease(resource, lock);
-    this.#publish(resource, WatchEventKind.GRANTED, lock);
+    this.#history.publish([...ends, eventOf("GRANTED", resource, lock)]);
     return lock;
   }
 
@@ -210,26 +195,24 @@ export class MemoryIssuer {
   }
 
   /** Passes the resource to the first waiter, or frees it. Returns the grant that has ended. */
-  #end(resource: string, how: "RELEASED" | "EXPIRED" | "REVOKED"): Lock | undefined {
+  #end(resource: string, how: Ending): Lock | undefined {
     const lock = this.#locks.get(resource);
     if (!lock) return undefined;
-    this.#remember(lock.token, EndedHow[how]);
     const [next] = lock.waiters;
     if (next) {
       const [holder, waiter] = next;
-      waiter.respond(granted(this.#grant(resource, holder, waiter.ttlMs), true));
+      waiter.respond(granted(this.#grant(resource, holder, waiter.ttlMs, how), true));
     } else {
-      lock.cancelExpiry?.();
       this.#locks.delete(resource);
-      this.#publish(resource, WatchEventKind[how], lock);
+      this.#history.publish([this.#retire(resource, lock, how)]);
     }
     return lock;
   }
 
-  #publish(resource: string, kind: WatchEventKind, { holder, token }: Lock): void {
-    for (const { what, notify } of this.#watchers) {
-      const matches = what.case === "prefix" ? resource.startsWith(what.value) : resource === what.value;
-      if (matches) notify([{ kind, resource, holder, token: { value: token } }]);
-    }
+  /** Records the end of a grant, and returns its event. */
+  #retire(resource: string, lock: Lock, how: Ending): GrantEvent {
+    lock.cancelExpiry?.();
+    this.#remember(lock.token, EndedHow[how]);
+    return eventOf(how, resource, lock);
   }
 }

@@ -52,7 +52,7 @@ export class MemoryTransport implements Transport {
     const toResponse = (fields: object) => create<O>(method.output, fields as MessageInitShape<O>);
     if (onMessage) {
       const stop = this.issuer.watch(message as v1.WatchRequest, (events) => onMessage(toResponse({ events })));
-      if (!stop) throw new StatusError("a MemoryCluster keeps no history", status.OUT_OF_RANGE);
+      if (!stop) throw new StatusError("a MemoryCluster keeps only a short history", status.OUT_OF_RANGE);
       let stopListening = () => {};
       const outage = new Promise<never>((_, reject) => {
         stopListening = onAbort(this.issuer.outage.signal, () => reject(unavailable()));
