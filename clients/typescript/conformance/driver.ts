@@ -12,7 +12,8 @@ import {
   NotAcquiredError,
   TicketRefusedError,
 } from "fencepost";
-import type { Event, Lease, LeaseGroup, Listener } from "fencepost";
+import type { Event, ExclusiveLease, Lease, LeaseGroup, Listener } from "fencepost";
+import type { Fence } from "fencepost/guard";
 import { MemoryCluster } from "fencepost/testing";
 
 /** Each operation has only some of these fields. */
@@ -37,6 +38,8 @@ interface Command {
   duration_ms: number;
   shared?: boolean;
 }
+
+const HOLDS = ["hold", "hold_slot", "hold_all", "hold_shared", "hold_exclusive"];
 
 const memory = process.argv.includes("--memory") ? MemoryCluster.isolated() : undefined;
 const listener = chooseListener();
@@ -69,7 +72,7 @@ const describeLoss = ({ reason, message, cause }: LeaseLostError) => ({
   reason,
   message: cause instanceof Error ? `${message}: ${cause.message}` : message,
 });
-const nameOf = ({ resource, token }: Lease) => ({ resource, token: String(token) });
+const nameOf = ({ resource, token }: Fence) => ({ resource, token: String(token) });
 const optionsOf = (command: Command) => ({
   ttlMs: command.ttl_ms,
   atLeastMs: command.at_least_ms,
@@ -80,7 +83,7 @@ const optionsOf = (command: Command) => ({
 
 /** Keeps the leases of one command until `release` or `cancel`. */
 class Block {
-  readonly leases: (Lease | LeaseGroup)[] = [];
+  readonly leases: (Lease | LeaseGroup | ExclusiveLease)[] = [];
   readonly cancellation = new AbortController();
   end = () => {};
   #isDetaching = false;
@@ -91,7 +94,7 @@ class Block {
     blocks.set(id, this);
   }
 
-  async keep(lease: Lease | LeaseGroup): Promise<void> {
+  async keep(lease: Lease | LeaseGroup | ExclusiveLease): Promise<void> {
     this.leases.push(lease);
     this.#listen(lease.signal, () => emit("lost", this.id, describeLoss(lease.signal.reason as LeaseLostError)));
     await this.#ended;
@@ -114,7 +117,7 @@ class Block {
   detach(keepMs: number): Promise<string> {
     const held = this.leases[0]!;
     this.#isDetaching = true;
-    const ticket = client.detach("leases" in held ? held.leases[0]! : held, keepMs);
+    const ticket = client.detach("leases" in held ? held.leases[0]! : (held as Lease), keepMs);
     this.#isDetaching = false;
     return ticket;
   }
@@ -138,7 +141,8 @@ class Block {
     const { signal } = this.cancellation;
     let loss: LeaseLostError | undefined;
     const onError = (error: unknown) => {
-      if (error instanceof LeaseLostError) loss ??= error;
+      // A shared lock can be lost before its work, which fails the command.
+      if (error instanceof LeaseLostError && this.leases.length > 0) loss ??= error;
       else if (error !== signal.reason) throw error;
     };
     await Promise.all(holds.map((hold) => hold.catch(onError))).finally(this.end);
@@ -158,17 +162,19 @@ function hold(command: Command): Promise<void> {
   if (op === "resume") return block.finish([client.resume(command.ticket, options, work)]);
   if (op === "elect") return block.finish([client.elect(resource, options, work)]);
   if (op === "hold_slot") return block.finish([client.holdSlot(resource, slots, { ...options, waitMs }, work)]);
+  if (op === "hold_shared") return block.finish([client.holdShared(resource, { ...options, waitMs }, work)]);
   return block.finish([client.hold(resource, { ...options, waitMs }, work)]);
 }
 
-function holdAll(command: Command): Promise<void> {
-  const { id, resources, wait_ms: waitMs } = command;
+function holdSeveral(command: Command): Promise<void> {
+  const { op, id, resource, resources, wait_ms: waitMs } = command;
   const block = new Block(id);
-  const work = (group: LeaseGroup) => {
-    emit("held_all", id, { leases: group.leases.map(nameOf) });
-    return block.keep(group);
+  const work = (held: LeaseGroup | ExclusiveLease) => {
+    emit("held_all", id, { leases: ("leases" in held ? held.leases : held.fences()).map(nameOf) });
+    return block.keep(held);
   };
   const options = { ...optionsOf(command), waitMs, signal: block.cancellation.signal };
+  if (op === "hold_exclusive") return block.finish([client.holdExclusive(resource, options, work)]);
   return block.finish([client.holdAll(resources, options, work)]);
 }
 
@@ -223,6 +229,7 @@ async function run(command: Command): Promise<void> {
     case "hold":
     case "elect":
     case "hold_slot":
+    case "hold_shared":
     case "resume":
       return hold(command);
     case "detach":
@@ -240,7 +247,8 @@ async function run(command: Command): Promise<void> {
     case "running_out":
       return block!.watch(command.notice_ms);
     case "hold_all":
-      return holdAll(command);
+    case "hold_exclusive":
+      return holdSeveral(command);
     case "hold_many":
       return holdMany(command);
     case "cycle":
@@ -280,7 +288,7 @@ async function run(command: Command): Promise<void> {
 function report({ op, id }: Command, error: Error): void {
   const temporary = error instanceof FencepostError && error.isTemporary;
   const fail = (event: string, fields = {}) => emit(event, id, { message: error.message, temporary, ...fields });
-  if (error instanceof NotAcquiredError && ["hold", "hold_slot", "hold_all"].includes(op)) fail("not_acquired");
+  if (error instanceof NotAcquiredError && HOLDS.includes(op)) fail("not_acquired");
   else if (error instanceof TicketRefusedError) emit("refused", id, { reason: error.reason, temporary });
   else if (error instanceof LeaseLostError) fail("error", { kind: "lost" });
   else if (error instanceof InvalidArgumentError) fail("error", { kind: "invalid", field: error.field });

@@ -26,7 +26,7 @@ test("hold and inspect", async () => {
 });
 
 test("hold without a function", async () => {
-  const lease = await client.acquire("reports"); // There are also acquireSlot and acquireAll.
+  const lease = await client.acquire("reports"); // Other holds have this form too, such as acquireSlot.
   try {
     await assert.rejects(client.acquire("reports"), NotAcquiredError);
   } finally {
@@ -76,6 +76,17 @@ test("several resources", async () => {
   await client.holdAll(["accounts/7", "accounts/3"], { waitMs: 60_000 }, (group) => {
     // Each has its own token. `fenced` takes the whole group.
     assert.ok(group.lease("accounts/3").token < group.lease("accounts/7").token);
+  });
+});
+
+test("shared lock", async () => {
+  await client.holdShared("catalog", { waitMs: 60_000 }, async () => {
+    await cluster.client().holdShared("catalog", () => {}); // Another process works at the same time.
+    await assert.rejects(client.acquireExclusive("catalog"), NotAcquiredError);
+  });
+  await client.holdExclusive("catalog", { waitMs: 60_000 }, async (exclusive) => {
+    await assert.rejects(client.acquireShared("catalog"), NotAcquiredError); // The collector works alone.
+    assert.equal(exclusive.fences().length, 257); // `fenced` takes `exclusive`, and raises the marks of both sides.
   });
 });
 

@@ -6,7 +6,8 @@ import { EventQueue } from "./events.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import { acquireAll, sortedResources, type LeaseGroup } from "./group.js";
 import type { Fence } from "./guard/headers.js";
-import { startHandle, type StartedHold, type LeaseGroupHandle, type LeaseHandle } from "./handle.js";
+import { startHandle } from "./handle.js";
+import type { ExclusiveLeaseHandle, Held, LeaseGroupHandle, LeaseHandle, StartedHold } from "./handle.js";
 import { Hold, type HoldTimes, type Session } from "./hold.js";
 import { changes, follow, type CurrentHolder } from "./holders.js";
 import { withJson } from "./json.js";
@@ -16,6 +17,7 @@ import { HOLDER_START_CHARS, ownerOf, validOwner } from "./owner.js";
 import { AdmitCall } from "./register.js";
 import { Renewer } from "./renewer.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
+import { checkSharedLock, SharedLock, type ExclusiveLease } from "./shared-lock.js";
 import { SlotCallers } from "./slot-callers.js";
 import { SlotSearch, validSemaphore } from "./slots.js";
 import { withEffect } from "./status.js";
@@ -63,6 +65,12 @@ export interface HoldOptions extends ElectOptions {
   waitMs?: number | undefined;
 }
 
+/** A shared lock has no owner and no tickets, because a new token would lose its position in the order. */
+export type ExclusiveOptions = Omit<HoldOptions, "owner">;
+
+/** On the shared side, a minimum hold would prevent no second run. */
+export type SharedOptions = Omit<ExclusiveOptions, "atLeastMs">;
+
 export interface AdmitOptions extends CallOptions {
   /** Also refuses a token that was admitted before. An attempt that may have used up the token is not repeated. */
   once?: boolean | undefined;
@@ -75,7 +83,6 @@ export interface LockState {
   waiters: number;
 }
 
-type Held = Lease | LeaseGroup;
 type Work<T, H extends Held = Lease> = (held: H) => T | PromiseLike<T>;
 
 /** A client of one cluster. It connects at its first call, and does not keep the process alive while it is idle. */
@@ -96,7 +103,16 @@ export class Client {
     const cleanup = new Cleanup(transport);
     const holderStart = [...settings.holder].slice(0, HOLDER_START_CHARS).join("");
     const change: Session["change"] = (signal, call) => this.#cancellable([signal], call, { canHaveHadEffect: true });
-    this.#session = { transport, renewer, cleanup, events, holderStart, unreleased: new Set(), change };
+    this.#session = {
+      transport,
+      renewer,
+      cleanup,
+      events,
+      holderStart,
+      unreleased: new Set(),
+      watches: new Set(),
+      change,
+    };
     // Keeps the shared listener in place, so that no call pays for adding it.
     onAbort(this.#closed.signal, () => {});
   }
@@ -145,6 +161,39 @@ export class Client {
     return runWork(work, () => this.#holdAll(resources, options));
   }
 
+  /**
+   * Like `hold`, but for the shared side of a shared lock: up to 256 holders work at once, and none during
+   * `holdExclusive`. A caller does not pass an exclusive one that already waits for the shared holders. So do not nest
+   * two shared holds of one name: with an exclusive caller between them, both block until a wait ends.
+   *
+   * The lease is that of one slot, such as "catalog/shared/7" for the name "catalog", which has at most 149 characters.
+   * `hold("catalog")` is another lock. A revocation during the wait rejects with `LeaseLostError`.
+   */
+  holdShared<T>(name: string, work: Work<T>): Promise<T>;
+  holdShared<T>(name: string, options: SharedOptions, work: Work<T>): Promise<T>;
+  async holdShared<T>(name: string, options: SharedOptions | Work<T> = {}, work?: Work<T>): Promise<T> {
+    if (typeof options === "function") return this.holdShared(name, noOptions(work), options);
+    return runWork(work, () => this.#holdShared(name, options));
+  }
+
+  /**
+   * Like `holdShared`, but `work` runs alone. Exclusive callers are served in order. There is no upgrade: inside a
+   * shared hold of the same name, this waits for that hold.
+   *
+   * A database refuses the earlier holders of both sides once `work` has committed a fenced transaction there.
+   * `atLeastMs` also raises the TTL during the wait, so a waiter that crashes can block both sides for that long.
+   */
+  holdExclusive<T>(name: string, work: Work<T, ExclusiveLease>): Promise<T>;
+  holdExclusive<T>(name: string, options: ExclusiveOptions, work: Work<T, ExclusiveLease>): Promise<T>;
+  async holdExclusive<T>(
+    name: string,
+    options: ExclusiveOptions | Work<T, ExclusiveLease> = {},
+    work?: Work<T, ExclusiveLease>,
+  ): Promise<T> {
+    if (typeof options === "function") return this.holdExclusive(name, noOptions(work), options);
+    return runWork(work, () => this.#holdExclusive(name, options));
+  }
+
   /** Runs `work` as the leader, for one term: like `hold`, but waits without a limit, also through outages. */
   elect<T>(resource: string, work: Work<T>): Promise<T>;
   elect<T>(resource: string, options: ElectOptions, work: Work<T>): Promise<T>;
@@ -181,11 +230,29 @@ export class Client {
     });
   }
 
+  /** Like `holdShared`, but returns a handle as `acquire` does. */
+  acquireShared(name: string, options?: SharedOptions): Promise<LeaseHandle>;
+  acquireShared(name: string, options: SharedOptions = {}, work?: unknown): Promise<LeaseHandle> {
+    return startHandle(name, () => {
+      refuseWork("holdShared", options, work);
+      return this.#holdShared(name, options);
+    });
+  }
+
+  /** Like `holdExclusive`, but returns a handle as `acquire` does. */
+  acquireExclusive(name: string, options?: ExclusiveOptions): Promise<ExclusiveLeaseHandle>;
+  acquireExclusive(name: string, options: ExclusiveOptions = {}, work?: unknown): Promise<ExclusiveLeaseHandle> {
+    return startHandle(name, () => {
+      refuseWork("holdExclusive", options, work);
+      return this.#holdExclusive(name, options);
+    });
+  }
+
   /**
    * Sets the maximum hold of a lease or a group to `atMostMs` from now (up to 24 h), also if there was none. It makes no
    * call, and does not shorten a minimum hold. Throws a `LeaseLostError` if the lock is lost.
    */
-  moveAtMost(lease: Lease | LeaseGroup, atMostMs: number): void {
+  moveAtMost(lease: Lease | LeaseGroup | ExclusiveLease, atMostMs: number): void {
     methodOf(lease, MOVE_AT_MOST)(atMostMs);
   }
 
@@ -193,7 +260,7 @@ export class Client {
    * Returns the whole milliseconds until a lease counts as lost or reaches its maximum hold, and 0 after its end. A
    * group gives its smallest. It reads the clock and makes no call. The cluster can still end the lease earlier.
    */
-  remainingMs(lease: Lease | LeaseGroup): number {
+  remainingMs(lease: Lease | LeaseGroup | ExclusiveLease): number {
     return methodOf(lease, REMAINING_MS)();
   }
 
@@ -204,7 +271,7 @@ export class Client {
    * Half of the TTL is always a valid notice. The limit is two thirds, minus the lease's margin and the time for a
    * renewal: 18.9 s with the default TTL. Calls with the same notice share one signal until it has aborted.
    */
-  runningOut(lease: Lease | LeaseGroup, noticeMs: number): AbortSignal {
+  runningOut(lease: Lease | LeaseGroup | ExclusiveLease, noticeMs: number): AbortSignal {
     return methodOf(lease, RUNNING_OUT)(noticeMs);
   }
 
@@ -374,7 +441,7 @@ export class Client {
   #holdSlot(resource: string, slots: number, options: HoldOptions): Promise<StartedHold<Lease>> {
     const request = { ...validSemaphore(resource, slots), waitMs: waitOf(options) };
     return this.#hold(resource, options, (hold, signal) =>
-      new SlotSearch(this.#session.transport, hold, request, signal).run(this.#slotCallers),
+      new SlotSearch(this.#session, hold, request, signal).run(this.#slotCallers),
     );
   }
 
@@ -382,6 +449,25 @@ export class Client {
     const sorted = sortedResources(resources);
     const waitMs = waitOf(options);
     return this.#hold(sorted, options, (hold, signal) => acquireAll(hold, sorted, waitMs, signal));
+  }
+
+  #holdShared(name: string, options: HoldOptions): Promise<StartedHold<Lease>> {
+    const waitMs = waitOf(options);
+    checkSharedLock(name, options.owner);
+    if (options.atLeastMs !== undefined) {
+      throw new InvalidArgumentError("atLeastMs", "cannot be used with a shared hold, where it prevents no second run");
+    }
+    return this.#hold(name, options, (hold, signal) =>
+      new SharedLock(this.#session, hold, name, waitMs, signal).shared(),
+    );
+  }
+
+  #holdExclusive(name: string, options: HoldOptions): Promise<StartedHold<ExclusiveLease>> {
+    const waitMs = waitOf(options);
+    checkSharedLock(name, options.owner);
+    return this.#hold(name, options, (hold, signal) =>
+      new SharedLock(this.#session, hold, name, waitMs, signal).exclusive(),
+    );
   }
 
   /** Starts a hold with the result of `acquire`. If that fails, it releases everything that is left in `hold`. */

@@ -11,6 +11,7 @@ import { StatusError } from "./status.js";
 import { validName } from "./validate.js";
 
 const RESOURCES_MAX = 64;
+const NO_DETACH = "is one of several resources, which cannot be detached";
 
 /** Locks that this process holds together. If one is lost, the others are still renewed until the work ends. */
 export interface LeaseGroup {
@@ -70,7 +71,7 @@ export async function acquireAll(
   const lost = grants.find((grant) => !grant.isLive());
   if (lost) throw signal.reason ?? lostBeforeUse(lost);
 
-  const leases = Object.freeze(grants.map((grant) => hold.toLease(grant, true)));
+  const leases = Object.freeze(grants.map((grant) => hold.toLease(grant, NO_DETACH)));
   return withJson<HeldLeaseGroup>({
     leases,
     signal: ended.signal,

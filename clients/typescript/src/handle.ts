@@ -5,6 +5,7 @@ import { InvalidArgumentError } from "./errors.js";
 import type { LeaseGroup } from "./group.js";
 import { withJson } from "./json.js";
 import { DETACH, type HeldLease, type Lease } from "./lease.js";
+import type { ExclusiveLease } from "./shared-lock.js";
 import { warn } from "./warning.js";
 
 /** How long a caller may do other things before it awaits a handle that is ready. */
@@ -29,8 +30,13 @@ export interface LeaseHandle extends Lease, Releaser {}
 /** Like `LeaseHandle`, for several resources. */
 export interface LeaseGroupHandle extends LeaseGroup, Releaser {}
 
+/** Like `LeaseHandle`, for the exclusive side of a shared lock. */
+export interface ExclusiveLeaseHandle extends ExclusiveLease, Releaser {}
+
+export type Held = Lease | LeaseGroup | ExclusiveLease;
+
 /** A hold whose work may start. */
-export interface StartedHold<H extends Lease | LeaseGroup> {
+export interface StartedHold<H extends Held> {
   held: H;
   /** Releases the locks, and returns the error of a loss. */
   end(): Promise<Error | undefined>;
@@ -50,7 +56,7 @@ class WatchedPromise<T> extends Promise<T> {
 }
 
 /** Returns the handle of a hold. It warns if the caller never takes it, because the lock would be renewed for ever. */
-export function startHandle<H extends Lease | LeaseGroup>(
+export function startHandle<H extends Held>(
   resources: string | readonly string[] | undefined,
   start: () => Promise<StartedHold<H>>,
 ): Promise<H & Releaser> {
@@ -68,7 +74,7 @@ export function startHandle<H extends Lease | LeaseGroup>(
   return promise;
 }
 
-function toHandle<H extends Lease | LeaseGroup>(hold: StartedHold<H>): H & Releaser {
+function toHandle<H extends Held>(hold: StartedHold<H>): H & Releaser {
   let ending: Promise<Error | undefined> | undefined;
   let hasThrown = false;
   const check = () => {

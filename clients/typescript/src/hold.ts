@@ -1,10 +1,9 @@
 import { status } from "@grpc/grpc-js";
 
-import { Acquisition } from "./acquisition.js";
+import { Acquisition, type LockRequest } from "./acquisition.js";
 import type { Cleanup } from "./cleanup.js";
 import { after, Instant, nowMs, onAbort } from "./clock.js";
 import { Countdown } from "./countdown.js";
-import { renewForTicket } from "./detach.js";
 import { InvalidArgumentError, NotAcquiredError, type LeaseLostError } from "./errors.js";
 import type { EventQueue, NotAcquiredReason } from "./events.js";
 import { EndedHow } from "./gen/fencepost/v1/issuer_pb.js";
@@ -13,9 +12,10 @@ import type { Grant, HeldLease, TimeMethods } from "./lease.js";
 import { endedAs, lossError } from "./loss.js";
 import { OutageTimer } from "./outage-timer.js";
 import { uniqueHolder } from "./owner.js";
-import type { Renewer } from "./renewer.js";
+import type { PrefixWatch } from "./prefix-watch.js";
+import { renewNow, type Renewer } from "./renewer.js";
 import { isOutage, StatusError } from "./status.js";
-import type { Ticket } from "./ticket.js";
+import { formatTicket, type Ticket } from "./ticket.js";
 import type { Transport } from "./transport.js";
 import { checkOptions, checkSignal, TTL_MS_MIN, validDuration } from "./validate.js";
 import { warn } from "./warning.js";
@@ -34,6 +34,8 @@ export interface Session {
   holderStart: string;
   /** The holds that a closing client must release. */
   unreleased: Set<Hold>;
+  /** The open watches of callers that wait for a semaphore or a shared lock. */
+  watches: Set<PrefixWatch>;
   /** Runs a call that changes something, until `signal` aborts or the client closes. */
   change<T>(signal: AbortSignal | undefined, call: (signal: AbortSignal) => Promise<T>): Promise<T>;
 }
@@ -44,6 +46,9 @@ export interface HoldTimes {
   atMostMs?: number;
   timeoutMs?: number;
 }
+
+/** Replaces the settings of a hold for one of its requests. */
+export type RequestSettings = Partial<Pick<LockRequest, "ttlMs" | "timeoutMs" | "onFailure">>;
 
 /** The locks of one hold, which share a holder name. There is at most one for each resource. */
 export class Hold {
@@ -75,14 +80,21 @@ export class Hold {
   }
 
   /** Returns a grant that is renewed until its release. Whether it succeeds or not, a release must follow. */
-  async acquire(resource: string, waitMs: number, signal: AbortSignal, ttlMs = this.times.ttlMs): Promise<Grant> {
+  async acquire(resource: string, waitMs: number, signal: AbortSignal, settings: RequestSettings = {}): Promise<Grant> {
     const { transport } = this.session;
-    const { holder, timeoutMs } = this;
+    const { ttlMs = this.times.ttlMs, timeoutMs = this.timeoutMs, onFailure } = settings;
     const outages =
       waitMs === Infinity && this.session.events
         ? new OutageTimer(transport, timeoutMs, (error) => this.reportNotAcquired(resource, error))
         : undefined;
-    const request = { resource, holder, ttlMs, waitMs, timeoutMs, onFailure: outages?.onFailure };
+    const request = {
+      resource,
+      holder: this.holder,
+      ttlMs,
+      waitMs,
+      timeoutMs,
+      onFailure: outages?.onFailure ?? onFailure,
+    };
     const acquisition = new Acquisition(transport, request);
     // An election has no error that could say this.
     if (waitMs === Infinity && this.session.renewer.holds(resource))
@@ -119,12 +131,13 @@ export class Hold {
     }
   }
 
-  toLease(grant: Grant, isInGroup = false): HeldLease {
+  /** With `whyNoDetach`, a detach is refused with this text. */
+  toLease(grant: Grant, whyNoDetach?: string): HeldLease {
     const detach: HeldLease[typeof DETACH] = async (keepMs, options = {}) => {
       checkOptions(options, ["signal"]);
       checkSignal(options.signal);
       const ttlMs = validDuration("keepMs", keepMs, TTL_MS_MIN);
-      if (isInGroup) throw new InvalidArgumentError("lease", "is one of several resources, which cannot be detached");
+      if (whyNoDetach) throw new InvalidArgumentError("lease", whyNoDetach);
       grant.check();
       const restMs = Math.ceil(this.#keepUntil - nowMs());
       if (restMs > 0)
@@ -165,9 +178,10 @@ export class Hold {
     grant.endForDetach();
     // The signal of the lease, and any that follows it, must not cancel the detach that has just aborted it.
     const followsLease = signal?.aborted && !wasCancelled;
-    const ticket = this.session.change(followsLease ? undefined : signal, (signal) =>
-      renewForTicket(transport, grant, keepMs, { signal, timeoutMs: this.timeoutMs }),
-    );
+    const ticket = this.session.change(followsLease ? undefined : signal, async (signal) => {
+      await renewNow(transport, grant, { signal, timeoutMs: this.timeoutMs, keepMs });
+      return formatTicket({ ...grant.key, issuer: grant.issuer });
+    });
     const release = () => {
       // The renewal may have had an effect.
       this.#released = cleanup.add(grant.key, Math.max(grant.ttlMs, keepMs)).then(() => undefined);

@@ -10,3 +10,8 @@ export function randomId(length: number): Buffer {
   used += length;
   return pool.subarray(used - length, used);
 }
+
+/** Returns one of `items`, which must not be empty. */
+export function randomItem<T>(items: readonly T[]): T {
+  return items[randomId(2).readUInt16BE() % items.length]!;
+}

@@ -5,7 +5,7 @@ import { status } from "@grpc/grpc-js";
 import { CallFailedError, InvalidArgumentError } from "./errors.js";
 import { Guard } from "./gen/fencepost/v1/guard_pb.js";
 import { ForeignTokenError, StaleTokenError } from "./guard/errors.js";
-import type { Fence } from "./guard/headers.js";
+import { refuseExclusive, type Fence } from "./guard/headers.js";
 import type { Transport } from "./transport.js";
 import { validName, validToken } from "./validate.js";
 
@@ -16,6 +16,7 @@ export class AdmitCall {
 
   constructor(fence: Fence, once: unknown = false) {
     if (!fence) throw new InvalidArgumentError("fence", "must be an object with a token, a resource and an issuer");
+    refuseExclusive(fence);
     if (typeof once !== "boolean") throw new InvalidArgumentError("once", "must be true or false");
     const [resource, issuer] = [validName("resource", fence.resource), validName("issuer", fence.issuer)];
     this.#request = { issuer, resource, token: validToken(fence.token), once };

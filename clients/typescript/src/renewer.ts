@@ -5,7 +5,7 @@ import { after, CLOCK_CHECK_MS, Instant, nowMs, sleep } from "./clock.js";
 import { CallFailedError } from "./errors.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Grant } from "./lease.js";
-import { lossIn, type Loss } from "./loss.js";
+import { lossError, lossIn, type Loss } from "./loss.js";
 import { StallMeter } from "./stalls.js";
 import type { Transport } from "./transport.js";
 
@@ -149,4 +149,19 @@ export class Renewer {
     onAnyFailure(error);
     throw error;
   }
+}
+
+/** Renews one grant in a separate call, or throws its loss. Only a last renewal may set a new TTL, `keepMs`. */
+export async function renewNow(
+  transport: Transport,
+  { key, ttlMs }: Grant,
+  { signal, timeoutMs, keepMs = 0 }: { signal: AbortSignal; timeoutMs: number; keepMs?: number },
+): Promise<void> {
+  const request = { items: [{ ...key, ttlMs: BigInt(keepMs) }] };
+  // As in any renewal, a frozen node must not use up the rest of the lease.
+  const limits = { signal, timeoutMs, attemptMs: Math.min(ATTEMPT_MS, ttlMs / 6) };
+  const outcome = (await transport.call(Issuer.method.renew, () => request, limits)).outcomes[0]?.outcome;
+  if (outcome?.case === "renewed") return;
+  const loss = lossIn(outcome);
+  throw loss ? lossError(key.resource, loss) : new CallFailedError("the response to Renew lacks an outcome");
 }

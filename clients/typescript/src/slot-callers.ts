@@ -1,7 +1,5 @@
 // What a client knows about the queue of a semaphore without a call: its own callers that have a wait.
 
-import type { SlotWatch } from "./slot-watch.js";
-
 export interface OwnCallers {
   /** How many have no slot yet. */
   searching: number;
@@ -10,8 +8,6 @@ export interface OwnCallers {
 }
 
 export class SlotCallers {
-  /** The open watches of those that are first in their queues. */
-  readonly watches = new Set<SlotWatch>();
   readonly #byName = new Map<string, OwnCallers>();
 
   /** Counts one more caller of the semaphore `name` while `search` runs. */

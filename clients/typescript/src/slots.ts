@@ -3,14 +3,15 @@
 
 import { abortable, nowMs, onAbort, within } from "./clock.js";
 import { InvalidArgumentError, NotAcquiredError } from "./errors.js";
-import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
-import { lostBeforeUse, type Hold } from "./hold.js";
+import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
+import { lostBeforeUse, type Hold, type Session } from "./hold.js";
 import type { Grant, HeldLease } from "./lease.js";
-import { randomId } from "./random.js";
+import { POLL_MS } from "./prefix-watch.js";
+import { randomItem } from "./random.js";
+import { Reader } from "./reader.js";
 import type { OwnCallers, SlotCallers } from "./slot-callers.js";
-import { LIST_INTERVAL_MS, SlotWatch } from "./slot-watch.js";
-import { isRetryable, StatusError } from "./status.js";
-import type { Transport } from "./transport.js";
+import { SlotWatch } from "./slot-watch.js";
+import { StatusError } from "./status.js";
 import { validName } from "./validate.js";
 import { warn } from "./warning.js";
 
@@ -18,8 +19,6 @@ const SLOTS_MAX = 64;
 /** Leaves room for "/slots/queue". */
 const NAME_CHARS_MAX = 148;
 const QUEUE_TTL_MS = 5000;
-/** The protocol's limit for one List. */
-const PAGE_SIZE = 1000;
 /** How many races a caller may lose before it queues, where it cannot starve. */
 const ARRIVAL_TRIES = 4;
 /** With more callers of this client for each slot, a second race is not worth its calls. */
@@ -53,14 +52,14 @@ export class SlotSearch {
   readonly #queue: string;
   /** The resources of all possible slots. */
   readonly #slots: string[];
-  readonly #waitEnd: number;
+  readonly #reader: Reader;
   #warned = false;
   #isFirst = false;
   /** The header of the first page of the last List. */
   #listed?: ResponseHeader;
 
   constructor(
-    private readonly transport: Transport,
+    private readonly session: Session,
     private readonly hold: Hold,
     private readonly request: SlotRequest,
     private readonly signal: AbortSignal,
@@ -68,12 +67,12 @@ export class SlotSearch {
     this.#prefix = `${request.name}/slots/`;
     this.#queue = `${this.#prefix}queue`;
     this.#slots = Array.from({ length: SLOTS_MAX }, (_, n) => `${this.#prefix}${n}`);
-    this.#waitEnd = nowMs() + request.waitMs;
+    this.#reader = new Reader(session, hold.timeoutMs, request.waitMs);
   }
 
   async run(callers: SlotCallers): Promise<HeldLease> {
     const { name, slots, waitMs } = this.request;
-    const search = async (own: OwnCallers) => (await this.#tryOnArrival(own)) ?? this.#wait(own, callers.watches);
+    const search = async (own: OwnCallers) => (await this.#tryOnArrival(own)) ?? this.#wait(own);
     const grant = await (waitMs > 0 ? callers.during(name, search) : this.#tryWithoutWait());
     this.signal.throwIfAborted();
     if (!grant) {
@@ -96,27 +95,27 @@ export class SlotSearch {
       const first = await this.#look();
       const { spare } = first.othersWait && first.spare.length > 0 ? await this.#look(await this.#countAhead()) : first;
       if (spare.length === 0) break;
-      const grant = await this.#acquire(spare[lost && randomId(2).readUInt16BE() % spare.length]!, 0);
+      const grant = await this.#acquire(lost > 0 ? randomItem(spare) : spare[0]!, 0);
       if (grant) return grant;
       if (own.searching > RACERS_PER_SLOT_MAX * slots) break;
     }
     return undefined;
   }
 
-  async #wait({ queued }: OwnCallers, watches: Set<SlotWatch>): Promise<Grant | undefined> {
+  async #wait({ queued }: OwnCallers): Promise<Grant | undefined> {
     const leave = new AbortController();
     const stopListening = onAbort(this.signal, () => leave.abort(this.signal.reason));
-    const turn = this.#acquire(this.#queue, this.#remainingWaitMs(), QUEUE_TTL_MS, leave.signal);
+    const turn = this.#acquire(this.#queue, this.#reader.remainingWaitMs(), QUEUE_TTL_MS, leave.signal);
     const hasEnded = Promise.allSettled([turn.then((queue) => (this.#isFirst = queue !== undefined))]);
     queued.push(this);
     try {
-      return (await this.#pollBehindOthers(hasEnded, queued)) ?? ((await turn) && (await this.#waitAsFirst(watches)));
+      return (await this.#pollBehindOthers(hasEnded, queued)) ?? ((await turn) && (await this.#waitAsFirst()));
     } finally {
       queued.splice(queued.indexOf(this), 1);
       stopListening();
       leave.abort();
       await hasEnded;
-      const waitMs = this.transport.isUnavailable ? QUEUE_RELEASE_IN_OUTAGE_MS : QUEUE_RELEASE_MS;
+      const waitMs = this.session.transport.isUnavailable ? QUEUE_RELEASE_IN_OUTAGE_MS : QUEUE_RELEASE_MS;
       // A slow release continues in the background. A cancelled hold releases this lock with the others.
       if (!this.signal.aborted) await within(waitMs, abortable(this.hold.release(this.#queue), this.signal));
     }
@@ -125,7 +124,7 @@ export class SlotSearch {
   /** Looks for a spare slot until the request for the queue lock has ended. */
   async #pollBehindOthers(hasEnded: Promise<object>, queued: object[]): Promise<Grant | undefined> {
     const { slots } = this.request;
-    const shortestPauseMs = (ahead: number) => LIST_INTERVAL_MS * Math.max(1, Math.floor(ahead / slots));
+    const shortestPauseMs = (ahead: number) => POLL_MS * Math.max(1, Math.floor(ahead / slots));
     const joined = nowMs();
     let mostAhead = 1;
     let pauseMs = shortestPauseMs(queued.indexOf(this));
@@ -147,15 +146,15 @@ export class SlotSearch {
     return undefined;
   }
 
-  async #waitAsFirst(watches: Set<SlotWatch>): Promise<Grant | undefined> {
+  async #waitAsFirst(): Promise<Grant | undefined> {
     const slots = this.#slots.slice(0, this.request.slots);
     let watch: SlotWatch | undefined;
     try {
       for (;;) {
         let grant = await this.#trySlots((await this.#look()).spare);
-        if (grant || this.#remainingWaitMs() === 0) return grant;
-        watch ??= new SlotWatch(this.transport, watches, this.#prefix, slots, this.#listed);
-        const freed = await watch.nextFreed(this.#remainingWaitMs(), this.signal);
+        if (grant || this.#reader.remainingWaitMs() === 0) return grant;
+        watch ??= new SlotWatch(this.#reader, this.#prefix, slots, this.#listed);
+        const freed = await watch.nextFreed(this.#reader.remainingWaitMs(), this.signal);
         if (freed) grant = await this.#acquire(freed, 0);
         if (grant) return grant;
       }
@@ -176,7 +175,7 @@ export class SlotSearch {
   /** Returns nothing if another holder has the resource. */
   async #acquire(resource: string, waitMs: number, ttlMs?: number, signal = this.signal): Promise<Grant | undefined> {
     try {
-      return await this.hold.acquire(resource, waitMs, signal, ttlMs);
+      return await this.hold.acquire(resource, waitMs, signal, { ttlMs });
     } catch (error) {
       if (!(error instanceof NotAcquiredError) || signal.aborted) throw error;
       void this.hold.release(resource);
@@ -196,25 +195,15 @@ export class SlotSearch {
 
   /** Counts the holder of the queue lock, and the waiters before this caller. */
   async #countAhead(): Promise<number> {
-    const { transport, signal } = this;
-    const { timeoutMs } = this.hold;
-    const request = { resource: this.#queue, holder: this.hold.holder };
-    const state = await this.#read(() => transport.call(Issuer.method.inspect, () => request, { signal, timeoutMs }));
+    const state = await this.#reader.inspect({ resource: this.#queue, holder: this.hold.holder }, this.signal);
     return state.position || state.queue + 1;
   }
 
   /** Returns the held resources below the prefix. */
   async #list(): Promise<Set<string>> {
-    const { transport, signal } = this;
-    const { timeoutMs } = this.hold;
-    const held = new Set<string>();
-    const request = { prefix: this.#prefix, pageSize: PAGE_SIZE, pageToken: "" };
-    do {
-      const page = await this.#read(() => transport.call(Issuer.method.list, () => request, { signal, timeoutMs }));
-      for (const { resource } of page.grants) held.add(resource);
-      if (!request.pageToken) this.#listed = page.header;
-      request.pageToken = page.nextPageToken;
-    } while (request.pageToken);
+    const { grants, header } = await this.#reader.list(this.#prefix, this.signal);
+    const held = new Set(grants.map(({ resource }) => resource));
+    this.#listed = header;
 
     const { slots } = this.request;
     const beyond = this.#slots.slice(slots).find((slot) => held.has(slot));
@@ -223,24 +212,5 @@ export class SlotSearch {
       warn(`${beyond} is held, but this client uses ${slots} slots; the largest number is the limit`);
     }
     return held;
-  }
-
-  /**
-   * Outlasts an outage until the wait ends. It repeats whole calls, because one long call would keep other calls of the
-   * client from their turn.
-   */
-  async #read<T>(call: () => Promise<T>): Promise<T> {
-    for (;;) {
-      try {
-        return await call();
-      } catch (error) {
-        if (!isRetryable(error) || this.signal.aborted || this.#remainingWaitMs() === 0) throw error;
-        this.transport.warn?.(error);
-      }
-    }
-  }
-
-  #remainingWaitMs(): number {
-    return Math.max(0, this.#waitEnd - nowMs());
   }
 }

@@ -19,9 +19,27 @@ export interface Fence {
   readonly issuer?: string | undefined;
 }
 
+/** What a guard needs of an `ExclusiveLease`. */
+export interface ExclusiveFences {
+  fences(): readonly Fence[];
+}
+
+export function isExclusive(value: unknown): value is ExclusiveFences {
+  const { fences, token } = Object(value) as Record<string, unknown>;
+  return typeof fences === "function" && token === undefined;
+}
+
+/** For guards that take one token. Callers in JavaScript have no compiler that refuses an `ExclusiveLease`. */
+export function refuseExclusive(fence: unknown, field = "fence"): void {
+  if (!isExclusive(fence)) return;
+  const problem = "is an exclusive lease, and one token cannot fence the shared holders; use a fenced transaction";
+  throw new InvalidArgumentError(field, problem);
+}
+
 /** Returns the headers that carry a token to a guarded service. */
 export function fencingHeaders(fence: Fence): Record<string, string> {
   if (!fence) throw new InvalidArgumentError("fence", "must be an object with a token and a resource");
+  refuseExclusive(fence);
   const { token, resource, issuer } = fence;
   const headers = { [TOKEN]: String(validToken(token)), [RESOURCE]: encodeName("resource", resource) };
   return issuer === undefined ? headers : { ...headers, [ISSUER]: encodeName("issuer", issuer) };

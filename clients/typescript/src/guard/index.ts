@@ -14,6 +14,6 @@ export {
 export { fencingHeaders, fromHeaders, staleFromResponse, type Fence } from "./headers.js";
 export { fencing, staleTokenHandler } from "./middleware.js";
 export { GuardedTable, type Queryable, type RowWrite } from "./table.js";
-export type { BlockOptions, Fences, MarkOptions } from "./transactions/arguments.js";
+export type { AnyFences, BlockOptions, Fences, MarkOptions } from "./transactions/arguments.js";
 export { marksTableSql } from "./transactions/marks.js";
 export type { Dialect } from "./transactions/statement.js";

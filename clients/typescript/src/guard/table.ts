@@ -1,6 +1,7 @@
 import { FencepostError, InvalidArgumentError } from "../errors.js";
 import { checkOptions, validToken } from "../validate.js";
 import { RowNotFoundError, StaleTokenError } from "./errors.js";
+import { refuseExclusive } from "./headers.js";
 
 /** PostgreSQL truncates longer names, so that two could become one. */
 const NAME_BYTES_MAX = 63;
@@ -94,6 +95,7 @@ export class GuardedTable {
       );
     }
     checkOptions(write, ["token", "key", "set"], "write");
+    refuseExclusive(write.token, "token");
     const token = validToken(write.token);
     const key = this.#columns("key", write.key);
     const set = this.#columns("set", write.set ?? {});

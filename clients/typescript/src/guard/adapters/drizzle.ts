@@ -1,7 +1,7 @@
 // Fenced transactions of Drizzle.
 
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
-import type { Block, BlockOptions, Fences, MarkOptions, Marks } from "../transactions/arguments.js";
+import type { AnyFences, Block, BlockOptions, MarkOptions, Marks } from "../transactions/arguments.js";
 import { exclusively, inUse, mysqlConnection, pgConnection, watching } from "../transactions/connection.js";
 import type { Connection, MysqlConnection, PgClient } from "../transactions/connection.js";
 import { joinBlock } from "../transactions/joined-block.js";
@@ -39,7 +39,7 @@ type Result<Db, T> = Db extends { run(query: never): infer Response }
  */
 export function fenced<Db extends DrizzleHandle, T>(
   db: Db,
-  fences: Fences,
+  fences: AnyFences,
   ...block: Block<BlockOptions<Parameters<Db["transaction"]>[1]>, TransactionOf<Db>, T>
 ): Result<Db, T> {
   const handle = db as DrizzleHandle as Handle;
@@ -58,7 +58,11 @@ export function fenced<Db extends DrizzleHandle, T>(
 }
 
 /** Raises the marks for the rest of a transaction, which must not be a nested one. */
-export function raiseMark<Tx extends DrizzleHandle>(tx: Tx, fences: Fences, options?: MarkOptions): Result<Tx, void> {
+export function raiseMark<Tx extends DrizzleHandle>(
+  tx: Tx,
+  fences: AnyFences,
+  options?: MarkOptions,
+): Result<Tx, void> {
   const handle = tx as DrizzleHandle as Handle;
   if (handle?.resultKind === "sync") return raiseMarkSync(handle, parseMarks(fences, options)) as Result<Tx, void>;
   return (async () => {

@@ -5,7 +5,7 @@ import type { Knex } from "knex";
 import { sharedByCopies } from "../../copies.js";
 import { InvalidArgumentError } from "../../errors.js";
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
-import type { Block, BlockOptions, Fences, MarkOptions } from "../transactions/arguments.js";
+import type { AnyFences, Block, BlockOptions, MarkOptions } from "../transactions/arguments.js";
 import { hasRolledBack } from "../transactions/database-errors.js";
 import { surviveDisconnect } from "../transactions/disconnect.js";
 import { joinBlock } from "../transactions/joined-block.js";
@@ -24,7 +24,7 @@ const queued = sharedByCopies("knex.queued", new WeakSet<Knex.Client>());
  */
 export async function fenced<T>(
   knex: Knex,
-  fences: Fences,
+  fences: AnyFences,
   ...block: Block<BlockOptions<Knex.TransactionConfig>, Knex.Transaction, T>
 ): Promise<Awaited<T>> {
   const { marks, settings, work } = parseBlock(fences, block, "transaction");
@@ -58,7 +58,7 @@ export async function fenced<T>(
 }
 
 /** Raises the marks for the rest of a transaction, which must not be a nested one. */
-export async function raiseMark(trx: Knex.Transaction, fences: Fences, options?: MarkOptions): Promise<void> {
+export async function raiseMark(trx: Knex.Transaction, fences: AnyFences, options?: MarkOptions): Promise<void> {
   const marks = parseMarks(fences, options);
   await raiseOnly(transactionOf(trx), marks);
 }

@@ -3,7 +3,7 @@
 import type { Connection, Pool, PoolConnection } from "mysql2/promise";
 
 import { InvalidArgumentError } from "../../errors.js";
-import { parseBlock, parseMarks, type Block, type Fences, type MarkOptions } from "../transactions/arguments.js";
+import { parseBlock, parseMarks, type AnyFences, type Block, type MarkOptions } from "../transactions/arguments.js";
 import { exclusively, mysqlConnection } from "../transactions/connection.js";
 import { begin, beginOrJoin, raiseOn } from "../transactions/driver-block.js";
 import { noTransaction } from "../transactions/transaction.js";
@@ -14,7 +14,7 @@ import { noTransaction } from "../transactions/transaction.js";
  */
 export async function fenced<Database extends Pool | Connection, T>(
   database: Database,
-  fences: Fences,
+  fences: AnyFences,
   ...block: Block<MarkOptions, Database extends Pool ? PoolConnection : Database, T>
 ): Promise<Awaited<T>> {
   const { marks, work } = parseBlock(fences, block);
@@ -36,7 +36,7 @@ export async function fenced<Database extends Pool | Connection, T>(
 }
 
 /** Raises the marks for the rest of the connection's open transaction. */
-export async function raiseMark(connection: Connection, fences: Fences, options?: MarkOptions): Promise<void> {
+export async function raiseMark(connection: Connection, fences: AnyFences, options?: MarkOptions): Promise<void> {
   const marks = parseMarks(fences, options);
   if (isPool(connection)) throw noTransaction();
   await raiseOn(connection, mysqlConnection(connection), marks);

@@ -3,7 +3,7 @@
 import type { ClientBase, Pool, PoolClient } from "pg";
 
 import { InvalidArgumentError } from "../../errors.js";
-import { parseBlock, parseMarks, type Block, type Fences, type MarkOptions } from "../transactions/arguments.js";
+import { parseBlock, parseMarks, type AnyFences, type Block, type MarkOptions } from "../transactions/arguments.js";
 import { exclusively, pgConnection, type PgClient } from "../transactions/connection.js";
 import { begin, beginOrJoin, raiseOn } from "../transactions/driver-block.js";
 import { endedInBlock, notCommitted, noTransaction } from "../transactions/transaction.js";
@@ -14,7 +14,7 @@ import { endedInBlock, notCommitted, noTransaction } from "../transactions/trans
  */
 export async function fenced<Database extends Pool | ClientBase, T>(
   database: Database,
-  fences: Fences,
+  fences: AnyFences,
   ...block: Block<MarkOptions, Database extends Pool ? PoolClient : Database, T>
 ): Promise<Awaited<T>> {
   const { marks, work } = parseBlock(fences, block);
@@ -33,7 +33,7 @@ export async function fenced<Database extends Pool | ClientBase, T>(
 }
 
 /** Raises the marks for the rest of the client's open transaction. */
-export async function raiseMark(client: ClientBase, fences: Fences, options?: MarkOptions): Promise<void> {
+export async function raiseMark(client: ClientBase, fences: AnyFences, options?: MarkOptions): Promise<void> {
   const marks = parseMarks(fences, options);
   if (isPool(client)) throw noTransaction();
   await raiseOn(client, pgConnection(client), marks);

@@ -3,7 +3,7 @@
 import { InvalidArgumentError } from "../../errors.js";
 import { TransactionError } from "../errors.js";
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
-import type { Block, BlockOptions, Fences, MarkOptions } from "../transactions/arguments.js";
+import type { AnyFences, Block, BlockOptions, MarkOptions } from "../transactions/arguments.js";
 import { joinBlock } from "../transactions/joined-block.js";
 import { warnMissing } from "../transactions/missing.js";
 import { drained, enqueue } from "../transactions/mysql-queue.js";
@@ -50,7 +50,7 @@ const DIALECTS: Record<string, Dialect> = { postgresql: "postgres", mysql: "mysq
  */
 export async function fenced<Prisma extends PrismaHandle, T>(
   prisma: Prisma,
-  fences: Fences,
+  fences: AnyFences,
   ...block: Block<BlockOptions<TransactionArguments<Prisma>[1]>, TransactionOf<Prisma>, T>
 ): Promise<Awaited<T>> {
   const { marks, settings, work } = parseBlock(fences, block, "transaction");
@@ -99,7 +99,7 @@ export async function fenced<Prisma extends PrismaHandle, T>(
 }
 
 /** Raises the marks for the rest of an interactive transaction, which must not be a nested one. */
-export async function raiseMark(tx: PrismaHandle, fences: Fences, options?: MarkOptions): Promise<void> {
+export async function raiseMark(tx: PrismaHandle, fences: AnyFences, options?: MarkOptions): Promise<void> {
   const marks = parseMarks(fences, options);
   await raiseOnly(transactionOf(tx as Client), marks);
 }

@@ -3,10 +3,13 @@
 import { InvalidArgumentError } from "../../errors.js";
 import { checkOptions, validName, validToken } from "../../validate.js";
 import { MissingIssuerError } from "../errors.js";
-import type { Fence } from "../headers.js";
+import { isExclusive, type ExclusiveFences, type Fence } from "../headers.js";
 
 /** A lease, the token of a request or of any lock service, a list of them, or the group of `holdAll`. */
 export type Fences = Fence | readonly Fence[] | { readonly leases: readonly Fence[] };
+
+/** All that a fenced transaction takes: `Fences`, or the lease of `holdExclusive`, alone or in a list. */
+export type AnyFences = Fences | ExclusiveFences | readonly (Fence | ExclusiveFences)[];
 
 export interface MarkOptions {
   /** The table of marks, as `table` or `schema.table`. By default `fencing_marks`. */
@@ -34,10 +37,11 @@ export interface Marks {
   marks: Mark[];
 }
 
-export function parseMarks(fences: Fences, options: MarkOptions = {}): Marks {
+export function parseMarks(fences: AnyFences, options: MarkOptions = {}): Marks {
   checkOptions(options, ["table", "issuer"]);
   const issuer = options.issuer === undefined ? undefined : validName("issuer", options.issuer);
-  const list = [typeof fences === "object" && fences && "leases" in fences ? fences.leases : fences].flat();
+  const given = [typeof fences === "object" && fences && "leases" in fences ? fences.leases : fences].flat();
+  const list = given.flatMap((item) => (isExclusive(item) ? item.fences() : [item]));
   if (list.length === 0 || list.some((fence) => typeof fence !== "object" || !fence)) {
     throw new InvalidArgumentError(
       "fences",
@@ -56,7 +60,7 @@ export function parseMarks(fences: Fences, options: MarkOptions = {}): Marks {
 
 /** `more` names the options beyond those of `parseMarks`. */
 export function parseBlock<Settings, Handle, T>(
-  fences: Fences,
+  fences: AnyFences,
   block: Block<BlockOptions<Settings>, Handle, T>,
   ...more: "transaction"[]
 ): { marks: Marks; settings: Settings | undefined; work: (tx: Handle) => T } {
