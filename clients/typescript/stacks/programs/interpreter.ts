@@ -2,8 +2,11 @@
 
 import { createInterface } from "node:readline";
 
+import { LeaseLostError } from "fencepost";
 import { ForeignTokenError, InvalidArgumentError, MissingTableError, OldSnapshotError } from "fencepost/guard";
-import { StaleTokenError, TransactionError, type Fence } from "fencepost/guard";
+import { StaleTokenError, TransactionError, type AnyFences, type Fence } from "fencepost/guard";
+
+import { LockHolder } from "./lock-holder.js";
 
 export type Body<Handle> = (tx: Handle) => Promise<void>;
 
@@ -13,11 +16,13 @@ export interface Stack<Handle> {
   limits?: string[];
   begin(database: Handle, body: Body<Handle>): Promise<unknown>;
   savepoint(tx: Handle, body: Body<Handle>): Promise<unknown>;
-  fenced(handle: Handle, fences: Fence[], body: Body<Handle>): Promise<unknown>;
-  raise(handle: Handle, fences: Fence[]): Promise<unknown>;
+  fenced(handle: Handle, fences: AnyFences, body: Body<Handle>): Promise<unknown>;
+  raise(handle: Handle, fences: AnyFences): Promise<unknown>;
   read(tx: Handle): Promise<bigint>;
   save(tx: Handle, balance: bigint): PromiseLike<unknown>;
   insert(tx: Handle, id: bigint): PromiseLike<unknown>;
+  /** Runs any statement, and returns its rows, if it has some. */
+  query?(tx: Handle, sql: string): Promise<object[]>;
   close(): unknown;
 }
 
@@ -28,11 +33,14 @@ const KINDS = {
   missing: MissingTableError,
   usage: TransactionError,
   invalid: InvalidArgumentError,
+  lost: LeaseLostError,
 };
 const requested = new Error("the command fail");
 
 export async function interpret<Handle>(stack: Stack<Handle>): Promise<void> {
   const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+  const lock = new LockHolder();
+  const fencesOf = (fields: string[]) => (fields.join() === "held" ? lock.held : parseFences(fields));
 
   /** Runs commands until one leaves the block. */
   async function commands(handle: Handle): Promise<void> {
@@ -42,9 +50,7 @@ export async function interpret<Handle>(stack: Stack<Handle>): Promise<void> {
       const [name, ...fields] = line.done ? ["fail"] : line.value.split("\t");
       if (name === "end") return;
       if (name === "fail") throw requested;
-      console.log(
-        await run(handle, name, fields).then((value) => (value === undefined ? "ok" : `ok\t${value}`), report),
-      );
+      console.log(await run(handle, name, fields).then((values) => ["ok", values ?? []].flat().join("\t"), report));
     }
   }
 
@@ -59,37 +65,47 @@ export async function interpret<Handle>(stack: Stack<Handle>): Promise<void> {
     }
   }
 
-  async function run(handle: Handle, name: string, fields: string[]): Promise<bigint | void> {
+  async function run(handle: Handle, name: string, fields: string[]): Promise<bigint | string[] | void> {
     switch (name) {
       case "begin":
       case "savepoint":
         return block((body) => stack[name](handle, body));
       case "fenced":
-        return block((body) => stack.fenced(handle, parseFences(fields), body));
+        return block((body) => stack.fenced(handle, fencesOf(fields), body));
       case "raise":
-        return void (await stack.raise(handle, parseFences(fields)));
+        return void (await stack.raise(handle, fencesOf(fields)));
       case "read":
         return stack.read(handle);
       case "write":
         await stack.save(handle, BigInt(fields[0]));
         return void (await stack.insert(handle, BigInt(fields[1])));
       case "repeat":
-        return repeat(handle, BigInt(fields[0]), parseFences(fields.slice(1)));
+        return repeat(handle, BigInt(fields[0]), fencesOf(fields.slice(1)));
+      case "hold":
+        return lock.hold(fields);
+      case "release":
+        return lock.release();
+      case "execute":
+        return void (await stack.query!(handle, fields[0]));
+      case "query":
+        return (await stack.query!(handle, fields[0])).map((row) => String(Object.values(row)[0]));
       default:
         throw new Error(`unknown command ${name}`);
     }
   }
 
-  async function repeat(handle: Handle, count: bigint, fences: Fence[]): Promise<void> {
+  async function repeat(handle: Handle, count: bigint, fences: ReturnType<typeof fencesOf>): Promise<void> {
     const increment = async (tx: Handle) => void (await stack.save(tx, (await stack.read(tx)) + 1n));
     for (let round = 0n; round < count; round++) {
-      const risen = fences.map((fence) => ({ ...fence, token: fence.token + round }));
-      await (risen.length > 0 ? stack.fenced(handle, risen, increment) : stack.begin(handle, increment));
+      const risen = Array.isArray(fences) ? fences.map((fence) => ({ ...fence, token: fence.token + round })) : fences;
+      const isUnfenced = Array.isArray(risen) && risen.length === 0;
+      await (isUnfenced ? stack.begin(handle, increment) : stack.fenced(handle, risen, increment));
     }
   }
 
   console.log(["ready", ...(stack.limits ?? [])].join("\t"));
   await commands(stack.database);
+  await lock.close();
   await stack.close();
 }
 

@@ -25,6 +25,13 @@ export function knexStack(url?: string): Stack<Knex> {
     read: async (trx) => BigInt((await account(trx))[0].balance),
     save: (trx, balance) => account(trx).update({ balance: String(balance) }),
     insert: (trx, id) => trx("entries").insert({ id: String(id) }),
+    async query(trx, sql) {
+      // Knex returns the response of the driver.
+      const response = await trx.raw<unknown>(sql);
+      if (dialect === "postgres") return (response as { rows: object[] }).rows;
+      const rows = dialect === "mysql" ? (response as unknown[])[0] : response;
+      return Array.isArray(rows) ? (rows as object[]) : [];
+    },
     close: () => database.destroy(),
   };
 }

@@ -94,6 +94,13 @@ for (const [name, dialect, ...parts] of transactions) {
   });
 }
 
+test("the example of a shared lock writes on both sides", async (t) => {
+  const { url, balance } = await database(t, "postgres");
+  const application = `const upload = (tx) => tx.query("${ADD}"), collect = upload;`;
+  await runModule(url, CLIENT, PG, application, examples("Share a lock")[0]);
+  assert.equal(await balance(), 2);
+});
+
 test("the first example holds a lock", async () => {
   assert.match(await runModule("", examples("Hold a lock")[0]), /^held with token \d+$/m);
 });
