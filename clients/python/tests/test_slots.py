@@ -18,6 +18,7 @@ from fencepost import (
     HoldCancelledError,
     InvalidArgumentError,
     NotAcquiredError,
+    _prefix,
     _slot_watch,
     _slots,
 )
@@ -312,7 +313,7 @@ def test_waiter_beyond_the_limit_of_watches_polls(
     background: Callable[..., Future[object]],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(_slot_watch, "_WATCHES_MAX", 1)
+    monkeypatch.setattr(_prefix, "_WATCHES_MAX", 1)
     cluster.listed = [f"{name}/slots/0" for name in "stu"]
     cluster.script("Watch", hang)
     first = client.hold_slot("s", 1, wait=3600)

@@ -21,7 +21,7 @@ CAUSE = "take the lock outside the transaction"
 
 @pytest.fixture
 def client(monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
-    monkeypatch.setattr("fencepost._holding._DEADLOCK_SECONDS", 0.05)
+    monkeypatch.setattr("fencepost._holding.DEADLOCK_SECONDS", 0.05)
     cluster = MemoryCluster.isolated()
     cluster.occupy("busy")
     with cluster.client() as client:
@@ -60,6 +60,17 @@ def test_hold_waits_once_the_mark_is_unlocked(client: Client) -> None:
         assert_waits()
         django.raise_mark(fence(5, "busy"))
     assert_waits()
+
+
+@pytest.mark.usefixtures("django_databases")
+def test_shared_lock_does_not_wait_for_a_holder_that_needs_a_locked_mark(client: Client) -> None:
+    with transaction.atomic():
+        with client.hold_shared("s") as lease:
+            django.raise_mark(lease)
+        with client.hold_exclusive("s"):
+            for hold in client.hold_shared, client.hold_exclusive:
+                with pytest.raises(NotAcquiredError, match=CAUSE):
+                    hold("s", wait=60).acquire()
 
 
 @pytest.mark.anyio

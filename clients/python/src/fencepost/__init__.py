@@ -17,6 +17,7 @@ from ._errors import (
     TicketRefusedError,
 )
 from ._events import Event
+from ._exclusive_lease import ExclusiveLease
 from ._lease import Lease
 from ._lease_group import LeaseGroup
 
@@ -26,6 +27,8 @@ __all__ = [
     "ClientClosedError",
     "CurrentHolder",
     "Event",
+    "ExclusiveHold",
+    "ExclusiveLease",
     "FencepostError",
     "GroupHold",
     "Hold",
@@ -47,6 +50,7 @@ if TYPE_CHECKING:
     from ._group import GroupHold
     from ._hold import Hold
     from ._holders import CurrentHolder, Holders
+    from ._shared_hold import ExclusiveHold
 else:
 
     def __getattr__(name):

@@ -21,13 +21,23 @@ from ._operation import Operation, Services
 from ._owner import TicketSearch
 from ._resume import ResumeHold, TicketRelease, TicketRenewal
 from ._runtime import Runtime, Transport
+from ._shared_hold import ExclusiveHold, SharedHold
 from ._slots import SlotHold
 from ._threads import require_waiting
 from .guard._marks import Token
 from .v1.issuer_pb2 import InspectRequest
 
 # The package loads these names from here, at their first use.
-__all__ = ["Client", "CurrentHolder", "GroupHold", "Hold", "Holders", "Inspection", "current_lease"]
+__all__ = [
+    "Client",
+    "CurrentHolder",
+    "ExclusiveHold",
+    "GroupHold",
+    "Hold",
+    "Holders",
+    "Inspection",
+    "current_lease",
+]
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -176,6 +186,54 @@ class Client:
         wait = _validate.seconds("wait", wait, 0)
         limits = Limits.parse(at_least, at_most, timeout)
         return GroupHold(self, resources, ttl, wait, limits, owner)
+
+    def hold_shared(
+        self,
+        resource: str,
+        *,
+        ttl: Duration | None = None,
+        wait: Duration = 0,
+        at_least: None = None,
+        at_most: Duration | None = None,
+        timeout: Duration | None = None,
+        owner: None = None,
+    ) -> Hold:
+        """Like `hold`, but up to 256 blocks run at once, and none beside one of `hold_exclusive`.
+
+        The lease is that of one slot, such as "catalog/shared/17" for the resource "catalog", whose
+        name has at most 149 characters. `hold("catalog")` is another lock. Only a fenced
+        transaction refuses the stale holders of both sides.
+
+        A caller waits for an exclusive one that came earlier, so do not nest holds of one name.
+        Entering raises `LeaseLostError` if the lease is lost during that wait, but starts again
+        after an expiry. `at_least`, `owner` and `detach` are refused.
+        """
+        if at_least is not None:
+            reason = "a shared hold cannot prevent a second run; use `hold` or `hold_exclusive`"
+            raise InvalidArgumentError("at_least", reason)
+        wait = _validate.seconds("wait", wait, 0)
+        limits = Limits.parse(None, at_most, timeout)
+        return SharedHold(self, resource, ttl, wait, limits, owner)
+
+    def hold_exclusive(
+        self,
+        resource: str,
+        *,
+        ttl: Duration | None = None,
+        wait: Duration = 0,
+        at_least: Duration | None = None,
+        at_most: Duration | None = None,
+        timeout: Duration | None = None,
+        owner: None = None,
+    ) -> ExclusiveHold:
+        """The other side of `hold_shared`: the block runs alone, and gets an `ExclusiveLease`.
+
+        It waits for the earlier holders of both sides, and later callers wait for it. A database
+        refuses the earlier holders once this one has committed a fenced transaction there.
+        """
+        wait = _validate.seconds("wait", wait, 0)
+        limits = Limits.parse(at_least, at_most, timeout)
+        return ExclusiveHold(self, resource, ttl, wait, limits, owner)
 
     def elect(
         self,

@@ -22,7 +22,7 @@ class Event:
     Attributes:
         kind: "acquired", "not_acquired", "renewed", "renewal_failed", "lost", "released" or
             "node_changed".
-        resource: The lock, or the name of a semaphore that was not acquired.
+        resource: The lock, or the name of a semaphore or a shared lock that was not acquired.
         token: The token of the lease.
         duration: In seconds: the wait ("acquired", "not_acquired"), the time left until the
             previous deadline ("renewed", "renewal_failed"), or the time held ("lost", "released").

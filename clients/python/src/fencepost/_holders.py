@@ -15,12 +15,12 @@ from ._runtime import ParentClient
 from ._threads import require_waiting
 from .v1 import issuer_pb2 as pb
 
-ENDS = (
-    pb.WATCH_EVENT_KIND_RELEASED,
-    pb.WATCH_EVENT_KIND_EXPIRED,
-    pb.WATCH_EVENT_KIND_REVOKED,
-    pb.WATCH_EVENT_KIND_SUPERSEDED,
-)
+ENDS = {
+    pb.WATCH_EVENT_KIND_RELEASED: pb.ENDED_HOW_RELEASED,
+    pb.WATCH_EVENT_KIND_EXPIRED: pb.ENDED_HOW_EXPIRED,
+    pb.WATCH_EVENT_KIND_REVOKED: pb.ENDED_HOW_REVOKED,
+    pb.WATCH_EVENT_KIND_SUPERSEDED: pb.ENDED_HOW_SUPERSEDED,
+}
 _RESTART_PAUSE = 0.25
 
 

@@ -9,6 +9,8 @@ from typing import NamedTuple
 
 from . import _clock
 from ._acquisition import Acquisition
+from ._call import Calls
+from ._call_limit import Budget
 from ._cleanup import CleanupJob
 from ._errors import (
     CallFailedError,
@@ -33,7 +35,7 @@ _NOTICE_SECONDS = 0.1
 # Timers stand still during a suspend. The loss itself is reported by the renewer's faster timer.
 _TICK_SECONDS = 1.0
 # How long a caller waits for a lock whose mark it has locked. The holder may not need that mark.
-_DEADLOCK_SECONDS = 2.0
+DEADLOCK_SECONDS = 2.0
 _NESTED = "this client already holds %s; holds are not reentrant"
 _OWN = "another hold of this client has %s"
 _DEADLOCK = (
@@ -159,6 +161,14 @@ class Holding(Operation[list[Grant]]):
     def _remaining_wait(self) -> float:
         return max(0, self._wait_end - _clock.monotonic())
 
+    def _read_budget(self, calls: Calls) -> Budget:
+        """Lets a call outlast an outage until the wait ends."""
+        return Budget(max(self._remaining_wait(), self._timeout or calls.timeout))
+
+    def _blocks_holder(self, resource: str) -> bool:
+        """Returns whether the caller's transaction has locked a mark that the holder needs."""
+        return has_locked(self.terms.caller, resource)
+
     async def _acquire(self, part: Acquisition) -> Grant:
         self._parts.append(part)
         try:
@@ -173,14 +183,13 @@ class Holding(Operation[list[Grant]]):
 
     async def _take(self, services: Services, resource: str, wait: float) -> Grant:
         """Acquires a lock for the caller."""
-        holder, ttl, _, limits, caller, _ = self.terms
-        if wait > _DEADLOCK_SECONDS and has_locked(caller, resource):
+        holder, ttl, _, limits, _, _ = self.terms
+        if wait > DEADLOCK_SECONDS and self._blocks_holder(resource):
             try:
-                return await self._take(services, resource, _DEADLOCK_SECONDS)
+                return await self._take(services, resource, DEADLOCK_SECONDS)
             except NotAcquiredError as error:
-                if has_locked(caller, resource):  # Another thread can end the transaction.
-                    message = f"{error}; {_DEADLOCK}"
-                    raise NotAcquiredError(resource, error.holder, message=message) from None
+                if self._blocks_holder(resource):  # Another thread can end the transaction.
+                    raise deadlocked(error) from None
             wait = self._remaining_wait()
         part = Acquisition(services, resource, holder, ttl, wait, limits)
         if wait == math.inf:  # No error will end this wait.
@@ -259,6 +268,10 @@ class SingleHolding(Holding):
         await self._hold()
 
 
+def deadlocked(error: NotAcquiredError) -> NotAcquiredError:
+    return NotAcquiredError(error.resource, error.holder, message=f"{error}; {_DEADLOCK}")
+
+
 def incomplete(name: str, loss: LeaseLostError) -> NotAcquiredError:
     message = f"{loss}; this happened before the hold was complete"
     error = NotAcquiredError(name, None, message=message)
@@ -267,7 +280,7 @@ def incomplete(name: str, loss: LeaseLostError) -> NotAcquiredError:
 
 
 def _reason(error: Exception) -> str:
-    if isinstance(loss := error.__cause__, LeaseLostError):
+    if isinstance(loss := error.__cause__ or error, LeaseLostError):
         return "unavailable" if loss.cause == "not_renewed" else "other"
     if isinstance(error, NotAcquiredError):
         return "busy"

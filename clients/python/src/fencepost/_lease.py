@@ -269,7 +269,8 @@ class Lease:
             keep: The seconds until the lock expires, unless the ticket is resumed: 0.1 to 86,400.
 
         Raises:
-            InvalidArgumentError: The lease is of `hold_all`, or within its minimum hold.
+            InvalidArgumentError: The lease is of `hold_all` or `hold_shared`, or within its
+                minimum hold.
             LeaseLostError: The lease has ended.
             CallFailedError: The cluster has refused `keep`, or has not answered in time.
         """

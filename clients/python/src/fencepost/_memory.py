@@ -1,6 +1,5 @@
 """The locking rules of a cluster, in memory. Only an outage makes the client repeat a call."""
 
-import asyncio
 import itertools
 import math
 import secrets
@@ -15,6 +14,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from . import _clock
+from ._holders import ENDS
 from ._lease import Grant
 from ._loss import REVOKED
 from ._node import AttemptError, Connection, Node
@@ -35,6 +35,8 @@ LOW_TOKENS = itertools.count(max(_MICROSECONDS - 1_700_000_000_000_000, 1))
 # For how many grants of a resource the cluster remembers how they ended.
 _ENDED_MAX = 1024
 
+_EVENT_KINDS = {how: kind for kind, how in ENDS.items()}
+
 _UNAVAILABLE = "UNAVAILABLE: the cluster in memory was made unavailable"
 
 
@@ -51,6 +53,7 @@ class _Claim:
 @dataclass
 class _Resource:
     issue: Callable[[], int]
+    on_change: Callable[[], None]
     owner: _Claim | None = None
     queue: list[_Claim] = field(default_factory=list)
     last_token: int = 0
@@ -83,6 +86,18 @@ class _Resource:
     def announce(self) -> None:
         change, self.change = self.change, Promise()
         change.set(None)
+        self.on_change()
+
+    def events(self, name: str) -> Iterator[pb.WatchEvent]:
+        """Yields the last end and the current grant. A waiter finds an older end by its polls."""
+
+        def event(kind: pb.WatchEventKind, holder: str, token: int) -> pb.WatchEvent:
+            return pb.WatchEvent(kind=kind, resource=name, holder=holder, token={"value": token})
+
+        if last := next(reversed(self.ended), None):
+            yield event(_EVENT_KINDS[self.ended[last]], *last)
+        if self.owner:
+            yield event(pb.WATCH_EVENT_KIND_GRANTED, self.owner.request.holder, self.owner.token)
 
     def until_expiry(self) -> float:
         return self.owner.expires - _clock.monotonic() if self.owner else math.inf
@@ -96,7 +111,10 @@ class _Resource:
 class MemoryTransport(Transport):
     def __init__(self, issuer: str, tokens: Iterator[int]) -> None:
         self.header = pb.ResponseHeader(cluster_id=secrets.token_hex(16), issuer=issuer)
-        self.resources: dict[str, _Resource] = defaultdict(lambda: _Resource(self._issue))
+        self.resources: dict[str, _Resource] = defaultdict(
+            lambda: _Resource(self._issue, self._announce)
+        )
+        self.change: Promise[None] = Promise()  # of any resource
         self.last_token = 0
         self.outages = 0
         self._is_available = True
@@ -136,6 +154,26 @@ class MemoryTransport(Transport):
     def require_available(self) -> None:
         if not self._is_available:
             raise AttemptError(_UNAVAILABLE, was_sent=False)
+
+    def changes(self, seen: dict[str, Promise[None] | None]) -> tuple[list[pb.WatchEvent], float]:
+        """Returns the events since `seen`, which it updates, and the time until the next expiry."""
+        events: list[pb.WatchEvent] = []
+        rest = math.inf
+        with essential(), self._mutex:
+            self.require_available()
+            for name, change in seen.items():
+                resource = self.resources[name]
+                if resource.until_expiry() <= 0:
+                    resource.pass_on()
+                rest = min(rest, resource.until_expiry())
+                if resource.change is not change:
+                    seen[name] = resource.change
+                    events += resource.events(name)
+        return events, rest
+
+    def _announce(self) -> None:
+        change, self.change = self.change, Promise()
+        change.set(None)
 
     def _issue(self) -> int:
         self.last_token = next(self._tokens)
@@ -193,32 +231,17 @@ class _MemoryConnection(Connection):
     async def watch(
         self, request: pb.WatchRequest, receive: Callable[[pb.WatchResponse], None]
     ) -> Any:
-        """A prefix covers the resources that were used before, as all slots of a waiter were."""
+        """A prefix covers the resources that were used before, as all that a waiter needs were."""
         names = [request.resource] if request.resource else self._names(request.prefix)
-        followers = [asyncio.create_task(self._follow(name, receive)) for name in names]
-        try:
-            await asyncio.gather(*followers)
-        finally:
-            for follower in followers:
-                follower.cancel()
+        seen: dict[str, Promise[None] | None] = dict.fromkeys(names)
+        while True:
+            change = self._cluster.change  # before the read, so that no change is missed
+            events, rest = self._cluster.changes(seen)
+            receive(pb.WatchResponse(header=self._cluster.header, events=events))
+            await change.await_within(rest)
 
     def _names(self, prefix: str) -> list[str]:
         return sorted(name for name in list(self._cluster.resources) if name.startswith(prefix))
-
-    async def _follow(self, name: str, receive: Callable[[pb.WatchResponse], None]) -> None:
-        """Reports the current state after each change, which is all that the client needs."""
-        while True:
-            with self._cluster.resource(name) as resource:
-                self._cluster.require_available()
-                change, rest, owner = resource.change, resource.until_expiry(), resource.owner
-                event = pb.WatchEvent(
-                    kind=pb.WATCH_EVENT_KIND_GRANTED if owner else pb.WATCH_EVENT_KIND_RELEASED,
-                    resource=name,
-                    holder=owner.request.holder if owner else "",
-                    token=pb.Token(value=resource.last_token),
-                )
-            receive(pb.WatchResponse(header=self._cluster.header, events=[event]))
-            await change.await_within(rest)
 
     async def _acquire(self, request: pb.AcquireRequest) -> pb.AcquireResponse:
         claim = _Claim(pb.AcquireRequest.FromString(request.SerializeToString()))

@@ -30,7 +30,7 @@ class Services(NamedTuple):
     # The callers of semaphores that have a wait and no slot yet, and those of them in a queue.
     searching: SlotCallers
     queued: SlotCallers
-    slot_watches: set[asyncio.Task[None]]
+    prefix_watches: set[asyncio.Task[None]]
 
 
 class Operation(ABC, Generic[T]):

@@ -161,7 +161,7 @@ class _Worker:
                 transport.on_grant,
                 searching=SlotCallers(),
                 queued=SlotCallers(),
-                slot_watches=set(),
+                prefix_watches=set(),
             )
             never_finalized.add(self)
             _threads.spawn("fencepost", self._run)

@@ -14,7 +14,6 @@ from datetime import timedelta
 from . import _clock, _validate
 from ._acquisition import Acquisition
 from ._call import Calls
-from ._call_limit import Budget
 from ._cleanup import CleanupJob
 from ._errors import CallFailedError, InvalidArgumentError, NotAcquiredError
 from ._hold import Hold
@@ -22,17 +21,16 @@ from ._holding import Holding, Terms
 from ._lease import Grant
 from ._limits import Limits
 from ._operation import Services
+from ._prefix import list_grants
 from ._promise import Promise
 from ._runtime import ParentClient
 from ._slot_watch import POLL_INTERVAL, SlotWatch
 from ._threads import warn
-from .v1.issuer_pb2 import InspectRequest, ListRequest, ResponseHeader
+from .v1.issuer_pb2 import InspectRequest, ResponseHeader
 
 _SLOTS_MAX = 64
 _NAME_CHARS_MAX = _validate.RESOURCE_CHARS_MAX - len("/slots/queue")
 _QUEUE_TTL = 5
-# The limit of a ListRequest.
-_PAGE_SIZE = 1000
 # How many races a caller may lose before it queues, where it cannot starve.
 _ARRIVAL_TRIES = 4
 # With more callers of one client for each slot, nearly all would lose the next race too.
@@ -214,22 +212,12 @@ class _SlotSearch(Holding):
         state, _ = await calls.call(lambda: request, self._read_budget(calls))
         return int(state.position or state.queue + 1)
 
-    def _read_budget(self, calls: Calls) -> Budget:
-        """Lets a call outlast an outage until the wait ends."""
-        return Budget(max(self._remaining_wait(), self._timeout or calls.timeout))
-
     async def _list(self, calls: Calls) -> set[str]:
         """Returns the held resources below the prefix."""
-        held: set[str] = set()
-        request = ListRequest(prefix=self._prefix, page_size=_PAGE_SIZE)
-        while True:
-            page, _ = await calls.call(lambda: request, self._read_budget(calls))
-            if not request.page_token:
-                self._listed = page.header
-            held.update(grant.resource for grant in page.grants)
-            if not page.next_page_token:
-                break
-            request.page_token = page.next_page_token
+        grants, self._listed = await list_grants(
+            calls, self._prefix, lambda: self._read_budget(calls)
+        )
+        held = {grant.resource for grant in grants}
         if not self._warned and (beyond := held.intersection(self._beyond)):
             self._warned = True
             warn(

@@ -2,7 +2,7 @@
 
 The fences are sorted, and each resource appears once. A function returns True only if it has proof
 that all tokens were admitted. Otherwise it may have raised some marks, and the caller raises each
-mark by itself: that admits an equal token again, and names the first refusal.
+half by itself: that admits an equal token again, and finds the first refusal.
 """
 
 import json

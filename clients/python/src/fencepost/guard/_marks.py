@@ -1,6 +1,6 @@
 """The table of marks: its statements, their order, and the verdict. Adapters run the statements."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
@@ -21,6 +21,7 @@ from ._errors import (
     RefusalError,
     name_resource,
 )
+from ._exclusive import ExclusiveFences, refuse_exclusive
 from ._fence import Fence, StaleTokenError
 
 TABLE = "fencing_marks"
@@ -72,7 +73,8 @@ class Token(Protocol):
     def issuer(self) -> str | None: ...
 
 
-Tokens = Token | Iterable[Token] | Mapping[str, Token]
+_Held = Token | ExclusiveFences
+Tokens = _Held | Iterable[_Held] | Mapping[str, _Held]
 
 
 def create_table_sql(
@@ -121,11 +123,11 @@ class Marks:
         try:
             if dialect == "mysql":
                 yield from _raise_in_mysql(executor, table, self._fences)
-                return
-            is_group = dialect == "postgresql" and _is_group(self._fences)
-            if is_group and (yield from groups.raise_in_postgres(executor, table, self._fences)):
-                return
-            yield from _raise_each(_raise_at_once, executor, table, self._fences)
+            else:
+                raise_group = groups.raise_in_postgres if dialect == "postgresql" else None
+                yield from _raise_in_order(
+                    _raise_at_once, raise_group, executor, table, self._fences
+                )
         except Exception as error:
             if is_missing_table(error, self._table):
                 raise MissingTableError(self._missing(dialect)) from error
@@ -147,18 +149,28 @@ def _is_group(fences: list[Fence]) -> bool:
     return 1 < len(fences) == len({fence.resource for fence in fences})
 
 
-def _raise_each(
+def _raise_in_order(
     raise_one: Callable[[Executor, str, Fence], Steps[None]],
+    raise_group: Callable[[Executor, str, list[Fence]], Steps[bool]] | None,
     executor: Executor,
     table: str,
     fences: list[Fence],
 ) -> Steps[None]:
-    for fence in fences:
-        try:
-            yield from raise_one(executor, table, fence)
-        except RefusalError as error:
-            name_resource(error, fence.resource, (each.resource for each in fences))
-            raise
+    """Halves a refused group, so that a stale holder keeps its marks locked for few round trips."""
+    parts = [fences]  # The last one is next.
+    while parts:
+        part = parts.pop()
+        if raise_group and _is_group(part):
+            if not (yield from raise_group(executor, table, part)):
+                half = len(part) // 2
+                parts += part[half:], part[:half]
+            continue
+        for fence in part:
+            try:
+                yield from raise_one(executor, table, fence)
+            except RefusalError as error:
+                name_resource(error, fence.resource, (each.resource for each in fences))
+                raise
 
 
 def _raise_at_once(executor: Executor, table: str, fence: Fence) -> Steps[None]:
@@ -185,9 +197,7 @@ def _raise_in_mysql(executor: Executor, table: str, fences: list[Fence]) -> Step
     """Checks the snapshot even in a new transaction: BEGIN or a trigger may have taken it."""
     # The first read begins the snapshot, so all waiting must come before it.
     yield from groups.lock_in_mysql(executor, table, fences)
-    if _is_group(fences) and (yield from groups.raise_locked_in_mysql(executor, table, fences)):
-        return
-    yield from _raise_each(_raise_locked, executor, table, fences)
+    yield from _raise_in_order(_raise_locked, groups.raise_locked_in_mysql, executor, table, fences)
 
 
 def _raise_locked(executor: Executor, table: str, fence: Fence) -> Steps[None]:
@@ -222,11 +232,8 @@ def _judge(fence: Fence, issuer: str | None, mark: str | None) -> None:
 
 def _fences(tokens: Tokens, issuer: str | None) -> list[Fence]:
     """Returns the tokens with their issuers, in the order in which all languages raise them."""
-    if isinstance(tokens, Mapping):
-        tokens = tokens.values()
     fences = []
-    for item in tokens if isinstance(tokens, Iterable) else [tokens]:
-        fence = item if isinstance(item, Fence) else to_fence(item, "tokens")
+    for fence in _flatten(tokens):
         if fence.issuer is None and issuer is None:
             raise MissingIssuerError("issuer", "the token has none, and the guard assumes none")
         fences.append(fence if fence.issuer else replace(fence, issuer=issuer))
@@ -237,7 +244,18 @@ def _fences(tokens: Tokens, issuer: str | None) -> list[Fence]:
     return [fence for fence, _duplicates in groupby(fences)]
 
 
+def _flatten(tokens: Tokens) -> Iterator[Fence]:
+    if isinstance(tokens, Mapping):
+        tokens = tokens.values()
+    for item in tokens if isinstance(tokens, Iterable) else [tokens]:
+        if isinstance(item, ExclusiveFences):
+            yield from item.fences()
+        else:
+            yield item if isinstance(item, Fence) else to_fence(item, "tokens")
+
+
 def to_fence(lease: Token, field: str) -> Fence:
+    refuse_exclusive(field, lease)
     try:
         return Fence(token=lease.token, resource=lease.resource, issuer=lease.issuer or None)
     except AttributeError:

@@ -9,6 +9,7 @@ from .. import _validate
 from .._errors import FencepostError, InvalidArgumentError
 from ._cursor import Cursor, Session, Steps, arun, run
 from ._dialects import DIALECTS, NAMED_TWICE, TOKEN_MAX, check_dialect, quote_name, table_parts
+from ._exclusive import refuse_exclusive
 from ._fence import StaleTokenError
 
 
@@ -121,6 +122,7 @@ class GuardedTable:
             raise InvalidArgumentError("key", "must be the value of key_column, not a mapping")
         if key is None:
             raise InvalidArgumentError("key", "must not be None")
+        refuse_exclusive("token", token)
         _validate.token("token", token)
         if not isinstance(values, Mapping):
             raise InvalidArgumentError("values", "must map names of columns to values")

@@ -24,7 +24,7 @@ def fenced(
 
     Args:
         connection: A connection, or a pool. `async with` returns the connection of the transaction.
-        tokens: A lease, a `Fence`, the group of `hold_all`, or a list.
+        tokens: A lease, an `ExclusiveLease`, a `Fence`, the group of `hold_all`, or a list.
         table: The table of marks: its name, or "schema.name".
         issuer: The only issuer to accept. It is assumed for a token without one.
     """

@@ -25,7 +25,7 @@ def fenced(
 
     Args:
         connection: With psycopg's `AsyncConnection`, enter the block with `async with`.
-        tokens: A lease, a `Fence`, the group of `hold_all`, or a list.
+        tokens: A lease, an `ExclusiveLease`, a `Fence`, the group of `hold_all`, or a list.
         table: The table of marks: its name, or "schema.name".
         issuer: The only issuer to accept. It is assumed for a token without one.
     """

@@ -40,7 +40,7 @@ def fenced(
     If a router sends a model's writes to the fenced database, the block also reads it there.
 
     Args:
-        tokens: A lease, a `Fence`, the group of `hold_all`, or a list.
+        tokens: A lease, an `ExclusiveLease`, a `Fence`, the group of `hold_all`, or a list.
         using: The alias of the database, as for `atomic`.
         table: The table of marks: its name, or "schema.name".
         issuer: The only issuer to accept. It is assumed for a token without one.

@@ -57,7 +57,7 @@ def fenced(
     Args:
         target: A session, a scoped session, a connection or an engine. For an engine, entering the
             block returns a connection. Asynchronous ones need `async with`.
-        tokens: A lease, a `Fence`, the group of `hold_all`, or a list.
+        tokens: A lease, an `ExclusiveLease`, a `Fence`, the group of `hold_all`, or a list.
         table: The table of marks: its name, or "schema.name".
         issuer: The only issuer to accept. It is assumed for a token without one.
         bind: The engine to fence, if a session has several.
