@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from wrong import FAULTS
 
 import fencepost
+from fencepost.guard import Fence
 from fencepost.testing import MemoryCluster
 
 # How many locks of `hold_many` are acquired at a time.
@@ -28,12 +29,16 @@ def emit(event, **fields):
         print(json.dumps({"event": event, **fields}), flush=True)
 
 
-def announce(id: str, held: fencepost.Lease | fencepost.LeaseGroup) -> None:
-    def name(lease: fencepost.Lease) -> dict[str, str]:
+def announce(
+    id: str, held: fencepost.Lease | fencepost.LeaseGroup | fencepost.ExclusiveLease
+) -> None:
+    def name(lease: fencepost.Lease | Fence) -> dict[str, str]:
         return {"resource": lease.resource, "token": str(lease.token)}
 
     if isinstance(held, fencepost.LeaseGroup):
         emit("held_all", id=id, leases=[name(lease) for lease in held.values()])
+    elif isinstance(held, fencepost.ExclusiveLease):
+        emit("held_all", id=id, leases=[name(fence) for fence in held.fences()])
     else:
         emit("held", id=id, holder=held.holder, headers=held.headers(), **name(held))
 
@@ -217,7 +222,8 @@ class Driver:
         except (fencepost.HoldCancelledError, asyncio.CancelledError):
             emit("cancelled", id=id)
         except fencepost.LeaseLostError as error:
-            if op in ("detach", "move_at_most"):
+            was_waiting = op in ("hold_shared", "hold_exclusive") and not self.blocks[id].leases
+            if was_waiting or op in ("detach", "move_at_most"):
                 fail("error", error, kind="lost")
             else:
                 emit("released", id=id, lost=True, reason=error.cause)
@@ -241,12 +247,20 @@ class Driver:
     async def hold_all(self, id, resources, **fields):
         await self._hold(id, self.client.hold_all(resources, **options(**fields)))
 
+    async def hold_shared(self, id: str, resource: str, **fields: object) -> None:
+        await self._hold(id, self.client.hold_shared(resource, **options(**fields)))
+
+    async def hold_exclusive(self, id: str, resource: str, **fields: object) -> None:
+        await self._hold(id, self.client.hold_exclusive(resource, **options(**fields)))
+
     async def resume(self, id: str, ticket: str, **fields: int) -> None:
         fields.pop("wait_ms", None)
         await self._hold(id, self.client.resume(ticket, **options(**fields)))
 
     async def detach(self, id: str, keep_ms: int) -> None:
         held = self.blocks[id].leases[0]
+        if isinstance(held, fencepost.ExclusiveLease):
+            held = held._lease  # A program has no method that it could call.
         lease = next(iter(held.values())) if isinstance(held, fencepost.LeaseGroup) else held
         emit("detached", id=id, ticket=await self.style.detach(lease, keep_ms / 1000))
 

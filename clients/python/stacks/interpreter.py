@@ -1,7 +1,7 @@
 """Runs the commands of the shared scenario. `tests/support/stacks.rs` describes them.
 
 A stack has the methods `begin`, `savepoint` and `fenced`, which return blocks, and `raise_mark`,
-`read`, `write` and `add_one`. Each may be synchronous or asynchronous.
+`read`, `write` and `add_one`. Some have `execute`. Each may be synchronous or asynchronous.
 """
 
 import inspect
@@ -11,7 +11,8 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from fencepost import InvalidArgumentError, guard
+import fencepost
+from fencepost import InvalidArgumentError, LeaseLostError, guard
 
 URL = urlsplit(os.environ["DATABASE_URL"])
 BUSY_SECONDS = 60
@@ -23,6 +24,7 @@ KINDS = {
     guard.MissingTableError: "missing",
     guard.TransactionError: "usage",
     InvalidArgumentError: "invalid",
+    LeaseLostError: "lost",
 }
 
 
@@ -33,6 +35,7 @@ class ApplicationError(Exception):
 class Interpreter:
     def __init__(self, stack, is_async):
         self.stack, self.is_async = stack, is_async
+        self.client = self.hold = self.held = None
 
     async def serve(self, *limits):
         sys.stdin.reconfigure(encoding="utf-8")
@@ -40,6 +43,8 @@ class Interpreter:
         print("ready", *limits, sep="\t")
         with suppress(EOFError):
             await self.run_commands()
+        if self.client:
+            self.client.close()
 
     async def run_commands(self):
         """Returns at the end of the enclosing block."""
@@ -65,13 +70,25 @@ class Interpreter:
             case "begin" | "savepoint":
                 await self.inside(getattr(stack, command)(), self.respond_and_continue)
             case "fenced":
-                await self.inside(stack.fenced(fences(fields)), self.respond_and_continue)
+                await self.inside(stack.fenced(self.tokens(fields)), self.respond_and_continue)
             case "raise":
-                await result(stack.raise_mark(fences(fields)))
+                await result(stack.raise_mark(self.tokens(fields)))
             case "read":
                 return [await result(stack.read())]
             case "write":
                 await result(stack.write(int(fields[0]), int(fields[1])))
+            case "hold":
+                return [await self.acquire(*fields)]
+            case "release":
+                with suppress(LeaseLostError):
+                    await result(self.hold.arelease() if self.is_async else self.hold.release())
+            case "execute":
+                await result(stack.execute(fields[0]))
+            case "query":
+                return [int(row[0]) for row in await result(stack.execute(fields[0]))]
+            case "repeat" if fields[1:] == ["held"]:
+                for _ in range(int(fields[0])):
+                    await self.inside(stack.fenced(self.held), stack.add_one)
             case "repeat":
                 first = fences(fields[1:])
                 for step in range(int(fields[0])):
@@ -82,6 +99,17 @@ class Interpreter:
             case _:
                 sys.exit(f"unknown command {command}")
         return []
+
+    async def acquire(self, side: str, name: str, ttl_ms: str, wait_ms: str) -> int:
+        """Returns the token."""
+        self.client = self.client or fencepost.Client()
+        new_hold = getattr(self.client, f"hold_{side}")
+        self.hold = new_hold(name, ttl=int(ttl_ms) / 1000, wait=int(wait_ms) / 1000)
+        self.held = await result(self.hold.aacquire() if self.is_async else self.hold.acquire())
+        return (self.held if side == "shared" else self.held.fences()[0]).token
+
+    def tokens(self, fields: list[str]) -> object:
+        return self.held if fields == ["held"] else fences(fields)
 
     async def inside(self, block, body):
         async with AsyncExitStack() as blocks:

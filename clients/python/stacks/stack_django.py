@@ -5,7 +5,7 @@ from urllib.parse import urlsplit
 
 import django
 from django.conf import settings
-from django.db import transaction
+from django.db import connection, transaction
 from interpreter import BUSY_SECONDS, URL, serve
 
 from fencepost.guard.django import fenced, raise_mark
@@ -52,6 +52,11 @@ class Stack:
     begin = savepoint = staticmethod(transaction.atomic)
     fenced = staticmethod(fenced)
     raise_mark = staticmethod(raise_mark)
+
+    def execute(self, statement: str) -> list[tuple[object, ...]]:
+        with connection.cursor() as cursor:
+            cursor.execute(statement)
+            return cursor.fetchall() if cursor.description else []
 
     def read(self):
         self.account = Account.objects.get(pk=1)
