@@ -4,7 +4,7 @@ use crate::tree::{Tree, assert_none, assert_one};
 
 /// The guides, the language of the code blocks, and the programs that the blocks are copied from. A block with a file name
 /// after the language is not a copy.
-const GUIDES: [(&str, &str, &[&str]); 3] = [
+const GUIDES: [(&str, &str, &[&str]); 4] = [
     (
         "src/client/README.md",
         "rust",
@@ -28,6 +28,11 @@ const GUIDES: [(&str, &str, &[&str]); 3] = [
         "docs/guards/outages.md",
         "python",
         &["examples/recipes/leader.py"],
+    ),
+    (
+        "docs/shared-locks.md",
+        "python",
+        &["clients/python/examples/blob_store.py"],
     ),
 ];
 

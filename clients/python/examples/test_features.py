@@ -91,6 +91,18 @@ def test_several_resources(client: Client) -> None:
         assert group["accounts/3"].token < group["accounts/7"].token
 
 
+def test_shared_lock(client: Client) -> None:
+    with client.hold_shared("catalog") as first, client.hold_shared("catalog") as second:
+        assert first.resource != second.resource  # Workers run together, each in its own slot.
+        with pytest.raises(fencepost.NotAcquiredError), client.hold_exclusive("catalog"):
+            pass
+
+    with client.hold_exclusive("catalog", wait=60) as exclusive:
+        exclusive.check()  # It has no single token. `fenced` takes the whole value.
+        with pytest.raises(fencepost.NotAcquiredError), client.hold_shared("catalog"):
+            pass
+
+
 def test_ticket(client: Client) -> None:
     with client.hold("datasets/7") as lease:
         ticket = lease.detach(keep=600)
