@@ -10,7 +10,7 @@ from statistics import median
 import load
 import machine
 from clusters import Cluster, CommandLineCluster, Fencepost, ZooKeeper
-from load import History, Load
+from load import EXCLUSIVE, SHARED, History, Load
 from network import FAR_ZONE, NEAR_ZONES, Network
 from processes import InvalidError
 from report import SHORT_TTL_COLUMN, SHORT_TTL_MS, Report, number, with_quartiles, with_range
@@ -67,11 +67,12 @@ class Run:
                 f"{what}: other programs used {cores:.2f} cores; the limit is {MOST_OTHER_CORES}"
             )
 
-    def warm_up(self, cluster: Cluster, zone: int, slots: int) -> None:
+    def warm_up(self, cluster: Cluster, zone: int, slots: int, sides: tuple[str, ...] = ()) -> None:
         """Lets the JVMs compile their code. Where the network dominates, a short time suffices."""
         if isinstance(cluster, ZooKeeper):
             duration_ms = self.warm_up_seconds * 1000
-            load.run(cluster, zone, Load(duration_ms, 0, holders=16, resources=4, slots=slots))
+            busy = Load(duration_ms, 0, holders=16, resources=4, slots=slots, sides=sides)
+            load.run(cluster, zone, busy)
 
 
 @contextmanager
@@ -125,6 +126,58 @@ def slots(run: Run, cluster: Cluster) -> None:
     short = replace(free, duration_ms=800 * unit, lead_in_ms=20 * unit, holders=12, slots=4)
     for column, history in _with_each_ttl(run, cluster, row, short):
         run.report.add(row, column, f"**{number(1000 / history.jobs_per_second() / unit)}**")
+
+
+def shared(run: Run, cluster: Cluster) -> None:
+    both = (SHARED, EXCLUSIVE)
+    run.warm_up(cluster, cluster.leader().zone, slots=0, sides=both)
+    unit = run.lay_out(run.round_trip_ms, run.round_trip_ms)
+    free = Load(100 * unit, 5 * unit, pause_ms=unit, work_ms=unit / 4)
+    for side in both:
+        row = f"a free {side} hold"
+        for column, history in _with_each_ttl(run, cluster, row, replace(free, sides=(side,))):
+            _add_round_trips(run, row, column, history.acquire_times(side), unit)
+
+    # Each lock has one holder of each side. Even the shortest job lets the other begin its wait.
+    pairs = replace(free, duration_ms=200 * unit, holders=8, resources=4, work_ms=16 * unit)
+    for column, history in _with_each_ttl(run, cluster, "both sides", replace(pairs, sides=both)):
+        for side in both:
+            row = f"hand-over from the other side to a waiting {side} holder"
+            _add_round_trips(run, row, column, history.hand_over_times(side), unit)
+
+    short = replace(free, lead_in_ms=20 * unit, holders=4, sides=(EXCLUSIVE,))
+    # After a long wait in the queue, a holder must claim its grant before it reads the other side.
+    long = replace(short, duration_ms=300 * unit, holders=12, resources=4, work_ms=40 * unit)
+    for length, case in {"short": short, "long": long}.items():
+        row = f"hand-over between exclusive holders after a {length} job"
+        for column, history in _with_each_ttl(run, cluster, row, case):
+            _add_round_trips(run, row, column, history.hand_over_times(EXCLUSIVE), unit)
+    _behind_busy_workers(run, cluster)
+
+
+def _behind_busy_workers(run: Run, cluster: Cluster) -> None:
+    row = "an exclusive wait behind 8 workers with jobs of 0.5 to 1.5 s"
+    sides = (EXCLUSIVE, *[SHARED] * 8)
+    # The workers start together after an exclusive job, and fall out of step during this pause.
+    busy = Load(
+        20_000, 0, holders=18, resources=2, work_ms=1000, sides=sides, exclusive_pause_ms=2000
+    )
+    for column, history in _with_each_ttl(run, cluster, row, busy):
+        run.report.add(f"{row}, ms", column, with_range(history.acquire_times(EXCLUSIVE)))
+        worst = max(history.waits_beyond_longest_job())
+        run.report.add("that wait minus its longest job, at most, ms", column, f"**{worst:,.0f}**")
+
+
+def calls(run: Run, cluster: Cluster) -> None:
+    assert isinstance(cluster, Fencepost | ZooKeeper)
+    for kind, sides in (("ordinary", ()), (SHARED, (SHARED,)), (EXCLUSIVE, (EXCLUSIVE,))):
+        with steady_leader(cluster) as zone:
+            before = cluster.received_calls(zone)
+            # Among hundreds of holds, the few calls with which a client starts do not show.
+            holds = load.run(cluster, zone, Load(4000, 0, sides=sides)).hold_count()
+            each = (cluster.received_calls(zone) - before) / holds
+        row = f"calls for a free {kind} hold, without the one that releases it"
+        run.report.add(row, cluster.name, f"**{each - 1:.1f}**")
 
 
 def _with_each_ttl(

@@ -201,6 +201,12 @@ class Fencepost(CommandLineCluster):
         program, *arguments = self.hold_command()
         return [program, f"--cluster-id={status['cluster_id']}", *arguments]
 
+    def received_calls(self, zone: int) -> float:
+        """Counts the calls of clients to this node, of all methods."""
+        with self.network.inside(zone):
+            metrics = _metrics(zone, None).items()
+        return sum(count for name, count in metrics if name.startswith("fencepost_calls_total{"))
+
     def _command(self, *words: str) -> list[str]:
         tls = ["--ca=ca.pem", "--cert=client.pem", "--key=client-key.pem"] if self.tls else []
         return [str(programs.fencepost()), *words, f"--endpoints={ALL_ENDPOINTS}", *tls]
@@ -311,6 +317,11 @@ class ZooKeeper(Cluster):
         zone = self.leader().zone
         with self.network.inside(zone):
             return self._report(zone).removeprefix("Zookeeper version: ").partition("-")[0]
+
+    def received_calls(self, zone: int) -> float:
+        """Counts the requests of clients to this node."""
+        with self.network.inside(zone):
+            return int(self._report(zone).partition("Received: ")[2].split()[0])
 
     def _node_command(self, zone: int) -> list[str]:
         data = self.directory / f"data-{zone}"

@@ -9,6 +9,7 @@ starts. Each then pauses, acquires, works and releases, until the time is over.
 import json
 import uuid
 from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from clusters import Cluster
@@ -16,6 +17,8 @@ from processes import InvalidError
 
 # A median of fewer samples would mean little.
 LEAST_SAMPLES = 5
+
+SHARED, EXCLUSIVE = "shared", "exclusive"
 
 
 @dataclass(frozen=True)
@@ -34,6 +37,13 @@ class Load:
     # Both are means. Each time differs by up to half, so that the holders do not fall into step.
     pause_ms: float = 0
     work_ms: float = 0
+    # For shared locks: the sides that the holders of each resource take, in turn.
+    sides: tuple[str, ...] = ()
+    # Exclusive holders pause this much longer.
+    exclusive_pause_ms: float = 0
+
+    def side_of(self, holder: int) -> str:
+        return self.sides[holder // self.resources % len(self.sides)] if self.sides else ""
 
 
 @dataclass(frozen=True)
@@ -45,6 +55,8 @@ class Hold:
     granted: float
     # The work has ended, and the release begins.
     finished: float
+    # Empty unless the lock is a shared lock.
+    side: str = ""
 
 
 class History:
@@ -59,26 +71,43 @@ class History:
         for hold in sorted(holds, key=lambda hold: hold.granted):
             by_resource[hold.resource].append(hold)
         limit = max(load.slots, 1)
+        excess = "a holder beside an exclusive one" if load.sides else f"{limit + 1} holders"
         for resource, grants in by_resource.items():
-            ends = sorted(hold.finished for hold in grants)
-            for freed, successor in zip(ends, grants[limit:], strict=False):
+            successions = _by_sides(grants) if load.sides else _by_slots(grants, limit)
+            for freed, successor in successions:
                 if successor.granted < freed:
                     raise InvalidError(
-                        f"MUTUAL EXCLUSION FAILED: {resource} had {limit + 1} holders "
+                        f"MUTUAL EXCLUSION FAILED: {resource} had {excess} "
                         f"from {successor.granted:.3f} to {freed:.3f} ms"
                     )
                 self._successions.append((freed, successor))
 
-    def acquire_times(self) -> list[float]:
-        holds = (hold for hold in self._holds if self._is_measured(hold.requested))
-        return _enough("acquires", [hold.granted - hold.requested for hold in holds])
+    def hold_count(self) -> int:
+        return len(self._holds)
 
-    def hand_over_times(self) -> list[float]:
+    def acquire_times(self, side: str = "") -> list[float]:
+        return _enough("acquires", [hold.granted - hold.requested for hold in self._measured(side)])
+
+    def waits_beyond_longest_job(self) -> list[float]:
+        """Each exclusive wait, minus the longest shared job that ran during it."""
+        times = []
+        for waiter in self._measured(EXCLUSIVE):
+            jobs = [
+                job.finished - job.granted
+                for job in self._holds
+                if (job.resource, job.side) == (waiter.resource, SHARED)
+                and waiter.requested < job.finished <= waiter.granted
+            ]
+            if jobs:
+                times.append(waiter.granted - waiter.requested - max(jobs))
+        return _enough("waits behind shared holders", times)
+
+    def hand_over_times(self, side: str = "") -> list[float]:
         """From the start of a release to the grant of a holder that was already waiting."""
         times = [
             successor.granted - freed
             for freed, successor in self._successions
-            if self._is_measured(freed) and successor.requested < freed
+            if self._is_measured(freed) and successor.requested < freed and successor.side == side
         ]
         return _enough("hand-overs", times)
 
@@ -86,8 +115,25 @@ class History:
         ends = [hold.finished for hold in self._holds if self._is_measured(hold.finished)]
         return len(_enough("jobs", ends)) / (self._load.duration_ms - self._load.lead_in_ms) * 1000
 
+    def _measured(self, side: str) -> list[Hold]:
+        return [it for it in self._holds if it.side == side and self._is_measured(it.requested)]
+
     def _is_measured(self, time: float) -> bool:
         return self._load.lead_in_ms <= time < self._load.duration_ms
+
+
+def _by_slots(grants: list[Hold], slots: int) -> Iterator[tuple[float, Hold]]:
+    """Pairs each grant with the end that left a slot for it."""
+    return zip(sorted(hold.finished for hold in grants), grants[slots:], strict=False)
+
+
+def _by_sides(grants: list[Hold]) -> Iterator[tuple[float, Hold]]:
+    """Pairs each grant with the last end among the earlier holds that conflict with it."""
+    last_ends: dict[str, float] = {}
+    for hold in grants:
+        if ends := [end for side, end in last_ends.items() if EXCLUSIVE in (side, hold.side)]:
+            yield max(ends), hold
+        last_ends[hold.side] = max(hold.finished, last_ends.get(hold.side, 0))
 
 
 def run(cluster: Cluster, zone: int, load: Load) -> History:
@@ -95,10 +141,12 @@ def run(cluster: Cluster, zone: int, load: Load) -> History:
     prefix = uuid.uuid4().hex[:8]
     request = {
         "resources": [f"{prefix}-{holder % load.resources}" for holder in range(load.holders)],
+        "sides": [load.side_of(holder) for holder in range(load.holders)],
         "slots": load.slots,
         "locks": load.locks,
         "ttl_ms": load.ttl_ms,
         "pause_ms": load.pause_ms,
+        "exclusive_pause_ms": load.exclusive_pause_ms,
         "work_ms": load.work_ms,
         "duration_ms": load.duration_ms,
     }

@@ -2,12 +2,14 @@
 
 Each zone is a network namespace with one node, and a delay line joins them. Most rows count
 round trips, which depend little on the machine. docs/benchmarks.md describes the method.
-A whole run takes about 9 minutes after the builds; other programs should not run meanwhile.
+A whole run takes about 12 minutes after the builds; other programs should not run meanwhile.
 
 groups of rows:
   locks     a free lock, and the hand-over of one hot lock and of eight, in round trips
   several   eight free resources in one hold with a wait, in round trips
   slots     a free slot of a semaphore, and the hand-over of one, in round trips
+  shared    free holds and hand-overs of a shared lock, and an exclusive wait behind busy workers
+  calls     the calls that the leader receives for a free ordinary, shared or exclusive hold
   jobs      32 workers with 32 slots and jobs of 200 ms, with round trips of 2 ms and syncs of 4 ms
   restarts  an acquire before and after the leader's restart, with one node 30 ms away
   commands  `fencepost hold` and `etcdctl lock` with TLS, while one node is near, far or off
@@ -54,11 +56,14 @@ class Group(NamedTuple):
 
 SYSTEMS: dict[str, type[Cluster]] = {"fencepost": Fencepost, "etcd": Etcd, "zookeeper": ZooKeeper}
 
-# etcd has no semaphore. ZooKeeper can neither move its leadership nor run a command under a lock.
+# etcd has no semaphore, and only an experimental shared lock.
+# ZooKeeper can neither move its leadership nor run a command under a lock.
 GROUPS = {
     "locks": Group(cases.locks, (Fencepost, Etcd, ZooKeeper)),
     "several": Group(cases.several, (Fencepost, Etcd, ZooKeeper)),
     "slots": Group(cases.slots, (Fencepost, ZooKeeper)),
+    "shared": Group(cases.shared, (Fencepost, ZooKeeper)),
+    "calls": Group(cases.calls, (Fencepost, ZooKeeper)),
     "jobs": Group(cases.jobs, (Fencepost, ZooKeeper)),
     "restarts": Group(cases.restarts, (Fencepost, Etcd)),
     "commands": Group(cases.commands, (Fencepost, Etcd), tls=True),
@@ -94,9 +99,9 @@ def parse_arguments() -> argparse.Namespace:
         type=whole_number(5, 100),
         default=30,
         metavar="MS",
-        help="the round trip in `locks`, `several` and `slots` (default: %(default)s). A longer "
-        "one hides more CPU time, but waits then exceed a third of the TTL of 2 s, and need "
-        "a claim",
+        help="the round trip in `locks`, `several`, `slots` and `shared` (default: %(default)s). "
+        "A longer one hides more CPU time, but waits then exceed a third of the TTL of 2 s, and "
+        "need a claim",
     )
     add(
         "--rounds",

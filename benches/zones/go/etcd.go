@@ -27,7 +27,10 @@ func connectEtcd(endpoints []string, r request) (holder, error) {
 }
 
 // hold takes one mutex after the other, because etcd has no recipe that waits for several.
-func (h etcdHolder) hold(ctx context.Context, resource string, work func()) (err error) {
+func (h etcdHolder) hold(ctx context.Context, resource, side string, work func()) (err error) {
+	if side != "" {
+		return errors.New("this program has no shared lock for etcd")
+	}
 	for _, name := range lockNames(resource, h.locks) {
 		mutex := concurrency.NewMutex(h.session, name)
 		if err := mutex.Lock(ctx); err != nil {

@@ -23,7 +23,13 @@ func connectFencepost(endpoints []string, r request) (holder, error) {
 	return fencepostHolder{client, r.Slots, r.Locks, options}, err
 }
 
-func (h fencepostHolder) hold(ctx context.Context, resource string, work func()) error {
+func (h fencepostHolder) hold(ctx context.Context, resource, side string, work func()) error {
+	if side == exclusive {
+		return h.HoldExclusive(ctx, resource, func(_ context.Context, lease *fencepost.ExclusiveLease) error {
+			work()
+			return lease.Check()
+		}, h.options...)
+	}
 	if h.locks > 1 {
 		return h.HoldAll(ctx, lockNames(resource, h.locks), func(_ context.Context, group *fencepost.Group) error {
 			work()
@@ -33,6 +39,9 @@ func (h fencepostHolder) hold(ctx context.Context, resource string, work func())
 	withLease := func(_ context.Context, lease *fencepost.Lease) error {
 		work()
 		return lease.Check()
+	}
+	if side == shared {
+		return h.HoldShared(ctx, resource, withLease, h.options...)
 	}
 	if h.slots > 0 {
 		return h.HoldSlot(ctx, resource, h.slots, withLease, h.options...)

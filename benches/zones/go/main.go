@@ -17,15 +17,20 @@ import (
 	"time"
 )
 
+const shared, exclusive = "shared", "exclusive"
+
 type request struct {
-	// The resource of each holder.
+	// The resource of each holder, and its side if that is a shared lock.
 	Resources  []string
+	Sides      []string
 	Slots      int
 	Locks      int
 	TTLMs      float64 `json:"ttl_ms"`
 	PauseMs    float64 `json:"pause_ms"`
 	WorkMs     float64 `json:"work_ms"`
 	DurationMs float64 `json:"duration_ms"`
+
+	ExclusivePauseMs float64 `json:"exclusive_pause_ms"`
 }
 
 type hold struct {
@@ -33,11 +38,12 @@ type hold struct {
 	Requested float64 `json:"requested"`
 	Granted   float64 `json:"granted"`
 	Finished  float64 `json:"finished"`
+	Side      string  `json:"side"`
 }
 
 // A holder is a client with its own connections.
 type holder interface {
-	hold(ctx context.Context, resource string, work func()) error
+	hold(ctx context.Context, resource, side string, work func()) error
 	io.Closer
 }
 
@@ -72,26 +78,29 @@ func run(connect connector, endpoints []string, r request) ([]hold, error) {
 		if holders[i], err = connect(endpoints, r); err != nil {
 			return err
 		}
-		return holders[i].hold(ctx, fmt.Sprint(r.Resources[i], "-first-", i), func() {})
+		return holders[i].hold(ctx, fmt.Sprint(r.Resources[i], "-first-", i), r.Sides[i], func() {})
 	})
 	if err != nil {
 		return nil, err
 	}
 	start := time.Now()
 	err = inParallel(count, func(i int) (err error) {
-		holds[i], err = repeat(ctx, holders[i], r.Resources[i], r, start)
+		holds[i], err = repeat(ctx, holders[i], r.Resources[i], r.Sides[i], r, start)
 		return errors.Join(err, holders[i].Close())
 	})
 	return slices.Concat(holds...), err
 }
 
-func repeat(ctx context.Context, h holder, resource string, r request, start time.Time) ([]hold, error) {
+func repeat(ctx context.Context, h holder, resource, side string, r request, start time.Time) ([]hold, error) {
 	now := func() float64 { return time.Since(start).Seconds() * 1000 }
 	var holds []hold
 	for len(holds) == 0 || now() < r.DurationMs {
 		sleepAbout(r.PauseMs)
-		times := hold{Resource: resource, Requested: now()}
-		err := h.hold(ctx, resource, func() {
+		if side == exclusive {
+			sleepAbout(r.ExclusivePauseMs)
+		}
+		times := hold{Resource: resource, Side: side, Requested: now()}
+		err := h.hold(ctx, resource, side, func() {
 			times.Granted = now()
 			sleepAbout(r.WorkMs)
 			times.Finished = now()

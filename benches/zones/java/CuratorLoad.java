@@ -19,6 +19,7 @@ import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessLock;
 import org.apache.curator.framework.recipes.locks.InterProcessMultiLock;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.recipes.locks.InterProcessReadWriteLock;
 import org.apache.curator.framework.recipes.locks.InterProcessSemaphoreV2;
 import org.apache.curator.retry.ExponentialBackoffRetry;
 
@@ -29,18 +30,22 @@ import org.apache.curator.retry.ExponentialBackoffRetry;
 final class CuratorLoad {
   private static final Gson JSON = new Gson();
   private static final ExecutorService THREADS = Executors.newCachedThreadPool();
+  private static final String EXCLUSIVE = "exclusive";
 
   private record Request(
       List<String> resources,
+      List<String> sides,
       int slots,
       int locks,
       @SerializedName("pause_ms") double pauseMs,
+      @SerializedName("exclusive_pause_ms") double exclusivePauseMs,
       @SerializedName("work_ms") double workMs,
       @SerializedName("duration_ms") double durationMs) {}
 
-  private record Hold(String resource, double requested, double granted, double finished) {}
+  private record Hold(
+      String resource, double requested, double granted, double finished, String side) {}
 
-  /** Mutexes or a semaphore. Closing the result releases it. */
+  /** Mutexes, a semaphore or one side of a shared lock. Closing the result releases it. */
   private interface Lock {
     AutoCloseable acquire() throws Exception;
   }
@@ -63,20 +68,22 @@ final class CuratorLoad {
     List<Future<CuratorFramework>> connecting = new ArrayList<>();
     for (String resource : request.resources()) {
       String first = resource + "-first-" + connecting.size();
-      connecting.add(THREADS.submit(() -> connect(server, first, request)));
+      String side = request.sides().get(connecting.size());
+      connecting.add(THREADS.submit(() -> connect(server, first, side, request)));
     }
     List<CuratorFramework> clients = results(connecting);
     long start = System.nanoTime();
     List<Future<List<Hold>>> running = new ArrayList<>();
     for (CuratorFramework client : clients) {
       String resource = request.resources().get(running.size());
-      running.add(THREADS.submit(() -> repeat(client, resource, request, start)));
+      String side = request.sides().get(running.size());
+      running.add(THREADS.submit(() -> repeat(client, resource, side, request, start)));
     }
     return results(running).stream().flatMap(List::stream).toList();
   }
 
-  private static CuratorFramework connect(String server, String firstResource, Request request)
-      throws Exception {
+  private static CuratorFramework connect(
+      String server, String firstResource, String side, Request request) throws Exception {
     CuratorFramework client =
         CuratorFrameworkFactory.builder()
             .connectString(server)
@@ -86,20 +93,27 @@ final class CuratorLoad {
             .build();
     client.start();
     client.blockUntilConnected();
-    lock(client, firstResource, request).acquire().close();
+    lock(client, firstResource, side, request).acquire().close();
     return client;
   }
 
-  private static Lock lock(CuratorFramework client, String resource, Request request) {
+  private static Lock lock(CuratorFramework client, String resource, String side, Request request) {
+    if (!side.isEmpty()) {
+      var both = new InterProcessReadWriteLock(client, "/" + resource);
+      return asLock(side.equals(EXCLUSIVE) ? both.writeLock() : both.readLock());
+    }
     if (request.slots() > 0) {
       return new InterProcessSemaphoreV2(client, "/" + resource, request.slots())::acquire;
     }
     List<String> paths =
         IntStream.range(0, request.locks()).mapToObj(i -> "/" + resource + "-" + i).toList();
-    InterProcessLock mutex =
+    return asLock(
         paths.size() > 1
             ? new InterProcessMultiLock(client, paths)
-            : new InterProcessMutex(client, paths.get(0));
+            : new InterProcessMutex(client, paths.get(0)));
+  }
+
+  private static Lock asLock(InterProcessLock mutex) {
     return () -> {
       mutex.acquire();
       return mutex::release;
@@ -107,16 +121,20 @@ final class CuratorLoad {
   }
 
   private static List<Hold> repeat(
-      CuratorFramework client, String resource, Request request, long start) throws Exception {
-    Lock lock = lock(client, resource, request);
+      CuratorFramework client, String resource, String side, Request request, long start)
+      throws Exception {
+    Lock lock = lock(client, resource, side, request);
     List<Hold> holds = new ArrayList<>();
     while (millisSince(start) < request.durationMs()) {
       sleepAbout(request.pauseMs());
+      if (side.equals(EXCLUSIVE)) {
+        sleepAbout(request.exclusivePauseMs());
+      }
       double requested = millisSince(start);
       AutoCloseable held = lock.acquire();
       double granted = millisSince(start);
       sleepAbout(request.workMs());
-      holds.add(new Hold(resource, requested, granted, millisSince(start)));
+      holds.add(new Hold(resource, requested, granted, millisSince(start), side));
       held.close();
     }
     client.close();
