@@ -58,7 +58,7 @@ export class EarlierGrants {
     }
   }
 
-  /** Watches and polls at the same time, so that a slow read delays nothing. The polls continue until `signal` aborts. */
+  /** Watches and polls at the same time, so that a slow read delays nothing. The polls end when `signal` aborts. */
   async #follow(header: Listing["header"], signal: AbortSignal): Promise<v1.Grant | undefined> {
     let settle!: () => void;
     const byEvent = new Promise<void>((resolve) => (settle = resolve));

@@ -37,7 +37,7 @@ export interface ExclusiveLease {
   readonly signal: AbortSignal;
   /** Throws a `LeaseLostError` unless the lock is still held. It reads the clock and makes no call. */
   check(): void;
-  /** Returns its token for each of the 257 resources. Plain SQL must present all, in this order and in one transaction. */
+  /** Returns its token for all 257 resources. Plain SQL must present each, in this order and in one transaction. */
   fences(): readonly Fence[];
 }
 

@@ -27,7 +27,7 @@ export function knexStack(url?: string): Stack<Knex> {
     insert: (trx, id) => trx("entries").insert({ id: String(id) }),
     async query(trx, sql) {
       // Knex returns the response of the driver.
-      const response = await trx.raw<unknown>(sql);
+      const response: unknown = await trx.raw(sql);
       if (dialect === "postgres") return (response as { rows: object[] }).rows;
       const rows = dialect === "mysql" ? (response as unknown[])[0] : response;
       return Array.isArray(rows) ? (rows as object[]) : [];
