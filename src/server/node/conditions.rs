@@ -10,6 +10,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fencepost_core::limits::{
+    CHAR_BYTES_MAX, GRANT_BYTES, HOLDER_CHARS_MAX, MARK_BYTES, RESOURCE_NAME_CHARS_MAX,
+};
 use fencepost_issuer::{Machine, Replica};
 use fencepost_proto::failure::Reason;
 use fencepost_tls::NodeTls;
@@ -29,6 +32,13 @@ const OVERDUE_MAX: Duration = Duration::from_secs(5);
 
 /// A limit of the cluster is near from this share on.
 const NEAR_LIMIT_PERCENT: u64 = 90;
+
+/// The memory charged for a mark with the longest name.
+const LARGEST_MARK_BYTES: u64 = MARK_BYTES + (RESOURCE_NAME_CHARS_MAX * CHAR_BYTES_MAX) as u64;
+
+/// The memory charged for a grant or waiter with the longest names.
+const LARGEST_GRANT_BYTES: u64 =
+    GRANT_BYTES + ((RESOURCE_NAME_CHARS_MAX + HOLDER_CHARS_MAX) * CHAR_BYTES_MAX) as u64;
 
 /// An event that shows only in a counter.
 struct CountedEvent {
@@ -189,7 +199,11 @@ fn limit_warnings(machine: &Machine) -> Vec<String> {
         ),
         (
             "the bytes of grants and waiters",
-            machine.grants_bytes(),
+            round_up_if_full(
+                machine.grants_bytes(),
+                LARGEST_GRANT_BYTES,
+                bounds.grants_bytes_max,
+            ),
             bounds.grants_bytes_max,
             locks,
         ),
@@ -201,7 +215,11 @@ fn limit_warnings(machine: &Machine) -> Vec<String> {
         ),
         (
             "the bytes of the guard register",
-            machine.marks_bytes(),
+            round_up_if_full(
+                machine.marks_bytes(),
+                LARGEST_MARK_BYTES,
+                bounds.marks_bytes_max,
+            ),
             bounds.marks_bytes_max,
             marks,
         ),
@@ -209,6 +227,13 @@ fn limit_warnings(machine: &Machine) -> Vec<String> {
     let warning =
         |(what, used, max, remedy)| Some(format!("{}: {remedy}", near_limit(what, used, max)?));
     limits.into_iter().filter_map(warning).collect()
+}
+
+/// Returns `max` if an item of `largest` bytes no longer fits, and otherwise `used`. Refusals begin there, and the last
+/// bytes may never be used.
+fn round_up_if_full(used: u64, largest: u64, max: u64) -> u64 {
+    let is_full = used.saturating_add(largest) > max;
+    if is_full { max } else { used }
 }
 
 /// Describes the use of a limit, if it is near or reached. `what` is a plural.
@@ -224,7 +249,7 @@ mod tests {
         grant::{ClusterId, Ttl},
         resource::{Holder, IssuerName, ResourceName},
     };
-    use fencepost_issuer::{Acquire, Command, LogId, RequestKey};
+    use fencepost_issuer::{Acquire, Admit, Bounds, Command, LogId, RequestKey};
 
     use super::*;
 
@@ -250,6 +275,60 @@ mod tests {
         let warnings = state_warnings(&replica, limit + Duration::from_millis(1));
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].starts_with("leases end late"), "{warnings:?}");
+    }
+
+    /// Tries to add a grant and a mark with the longest names.
+    fn add_largest_items(machine: &mut Machine, number: u8) {
+        let letter = char::from_u32(0x2_0000 + u32::from(number))
+            .unwrap()
+            .to_string();
+        let (resource, holder) = (
+            letter.repeat(RESOURCE_NAME_CHARS_MAX),
+            letter.repeat(HOLDER_CHARS_MAX),
+        );
+        let resource = ResourceName::new(resource.as_str()).unwrap();
+        let index = 2 * u64::from(number);
+        let acquire = Command::Acquire(Acquire {
+            resource: resource.clone(),
+            holder: Holder::new(holder.as_str()).unwrap(),
+            ttl: Ttl::default(),
+            request: RequestKey::from_bytes([number; 16]),
+            attempt: 1,
+            asked_at: None,
+            wait_ms: 0,
+            stamped_at_ms: 0,
+        });
+        machine.apply(LogId::new(1, index - 1), &acquire).unwrap();
+        let admit = Command::Admit(Admit {
+            resource,
+            token: machine.last_token().unwrap(),
+            once: false,
+            stamped_at_ms: 0,
+        });
+        machine.apply(LogId::new(1, index), &admit).unwrap();
+    }
+
+    #[test]
+    fn a_limit_of_bytes_is_at_100_percent_as_soon_as_it_refuses() {
+        for (missing_bytes, usage, accepted) in [(0, "are at 99 %", 100), (1, "are at 100 %", 99)] {
+            let bounds = Bounds {
+                grants_bytes_max: 100 * LARGEST_GRANT_BYTES - missing_bytes,
+                marks_bytes_max: 100 * LARGEST_MARK_BYTES - missing_bytes,
+                ..Bounds::default()
+            };
+            let issuer = IssuerName::new("test").unwrap();
+            let mut machine = Machine::with_bounds(issuer, ClusterId::new(1), bounds);
+            for number in 1..100 {
+                add_largest_items(&mut machine, number);
+            }
+            let warnings = limit_warnings(&machine);
+            assert_eq!(warnings.len(), 2, "{warnings:?}");
+            assert!(warnings.iter().all(|it| it.contains(usage)), "{warnings:?}");
+
+            add_largest_items(&mut machine, 100);
+            assert_eq!(machine.grants_len(), accepted);
+            assert_eq!(machine.marks_len(), accepted);
+        }
     }
 
     #[test]
