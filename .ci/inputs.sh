@@ -35,7 +35,7 @@ inputs() {
     probe) files "${guard_test[@]}" src/probe tests/probe tests/system/probe ;;
     page) files .ci/ui src/cli/commands/ui/page tests/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
     payment) files .ci/steps/guards.sh "${python_tools[@]}" clients/python/src examples/recipes tests/recipes clients/go ;;
-    alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/alerts-test.yaml ;;
+    alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/{alerts-test.yaml,dashboard} ;;
     chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh,render} docs/kubernetes.md ;;
     logrotate) files "${deploy_test[@]}" deploy/{logrotate,three-nodes.toml} tests/deploy/logrotate ;;
     publish) files .ci/publish "${python_tools[@]}" deploy/{publish,releasing} tests/rehearsal ;;

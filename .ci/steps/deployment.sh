@@ -26,6 +26,8 @@ step_alerts() {
     install_prometheus
     promtool check config deploy/monitoring/prometheus.yaml
     promtool test rules tests/deploy/alerts-test.yaml
+    from_apt jq jq
+    tests/deploy/dashboard
 }
 
 step_monitoring() {

@@ -44,14 +44,20 @@ groups:
           summary: "Cluster {{ $labels.fencepost_cluster }} was formed anew, and has lost its locks."
           runbook_url: docs/monitoring.md#fencepostclusterreplaced
 
+      # A node with a nearly full disk votes, but grants nothing. So the cluster needs a quorum and one voter with space.
       - alert: FencepostNoFailureToSpare
         expr: |
-          fencepost_cluster:ready_voters:count <= floor(fencepost_cluster:voters:max / 2) + 1
+          (
+            fencepost_cluster:ready_voters:count <= floor(fencepost_cluster:voters:max / 2) + 1
+            or fencepost_cluster:ready_voters:count unless count by (fencepost_cluster) (
+              fencepost_ready == 1 unless fencepost_storage_space_low == 1 unless ignoring (role) fencepost_role{role="learner"} == 1
+            ) > 1
+          )
           and fencepost_cluster:voters:max >= 2
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Cluster {{ $labels.fencepost_cluster }} stops if it loses another node."
+          summary: "Cluster {{ $labels.fencepost_cluster }} cannot lose another node: too few voters are ready, or have disk space."
           runbook_url: docs/monitoring.md#fencepostnofailuretospare
 
       # Unlike FencepostNodeDown, this also finds a node that service discovery has dropped.
@@ -152,7 +158,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} is nearly full."
+          summary: "The disk of {{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} is nearly full, so the node refuses new grants while it leads."
           runbook_url: docs/monitoring.md#fencepostdisknearlyfull
 
       - alert: FencepostAuditLogFailing
@@ -256,7 +262,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Cluster {{ $labels.fencepost_cluster }} will soon refuse new grants or waiters."
+          summary: "Cluster {{ $labels.fencepost_cluster }} refuses new grants or waiters, or soon will."
           runbook_url: docs/monitoring.md#fenceposttoomanygrants
 
       # A limit of 0 stops a caller on purpose.
@@ -277,7 +283,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The guard register of cluster {{ $labels.fencepost_cluster }} is nearly full."
+          summary: "The guard register of cluster {{ $labels.fencepost_cluster }} is full or nearly full."
           runbook_url: docs/monitoring.md#fencepostregisterfillingup
 
   - name: fencepost-guards

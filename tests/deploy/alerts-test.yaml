@@ -139,6 +139,42 @@ tests:
           - {labels: '{fencepost_cluster="a"}', value: 1}
           - {labels: '{fencepost_cluster="d"}', value: 1}
 
+  - name: FencepostNoFailureToSpare with full disks
+    # Of three disks, one fills in cluster a, two in b, and all in c. The learner of b has space, but cannot lead.
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_voters{fencepost_cluster="a",instance="a1"}', values: 3x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="a",instance="a1"}', values: 0x4 1x25}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a2"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="a",instance="a2"}', values: 0x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",instance="a3"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="a",instance="a3"}', values: 0x30}
+      - {series: 'fencepost_voters{fencepost_cluster="b",instance="b1"}', values: 3x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="b",instance="b1"}', values: 0x4 1x25}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b2"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="b",instance="b2"}', values: 0x4 1x25}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b3"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="b",instance="b3"}', values: 0x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",instance="b4"}', values: 1x30}
+      - {series: 'fencepost_role{role="learner",fencepost_cluster="b",instance="b4"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="c",instance="c1"}', values: 3x30}
+      - {series: 'fencepost_ready{fencepost_cluster="c",instance="c1"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="c",instance="c1"}', values: 0x4 1x25}
+      - {series: 'fencepost_ready{fencepost_cluster="c",instance="c2"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="c",instance="c2"}', values: 0x4 1x25}
+      - {series: 'fencepost_ready{fencepost_cluster="c",instance="c3"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="c",instance="c3"}', values: 0x4 1x25}
+    alert_rule_test:
+      - {alertname: FencepostNoFailureToSpare, eval_time: 9m, exp_alerts: []}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostNoFailureToSpare",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{fencepost_cluster="b"}', value: 1}
+          - {labels: '{fencepost_cluster="c"}', value: 1}
+
   - name: FencepostVoterMissing
     # A node of a has left service discovery.
     interval: 1m
