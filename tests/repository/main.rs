@@ -17,3 +17,4 @@ mod samples;
 mod snippets;
 mod test_switches;
 mod tree;
+mod troubleshooting;
