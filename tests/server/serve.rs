@@ -6,6 +6,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
+use fencepost_server::config::Sources;
 use fencepost_testing::{
     binary::{clean_command, fencepost},
     process::Process,
@@ -77,6 +78,42 @@ fn check_prints_the_effective_configuration_and_changes_nothing() {
         assert!(line.contains(value) && line.ends_with(source), "{line}");
     }
     assert!(!nodes.dir.path().join("node-1").exists());
+}
+
+#[test]
+fn a_misspelled_variable_is_named_but_changes_no_exit_code() {
+    const WARNING: &str = "did you mean FENCEPOST_DATA_DIR?";
+    let nodes = Nodes::prepare(1);
+    let misspelled = |mut command: Command| {
+        command.env("FENCEPOST_DATADIR", "data");
+        command
+    };
+    let mut check = misspelled(with_flags(&nodes, 0));
+    let output = check.args(["--check", "--strict"]).output().unwrap();
+    ends_with(&output, 0, &[WARNING]);
+    let output = misspelled(fencepost(&["serve"])).output().unwrap();
+    ends_with(&output, 10, &[WARNING, "data-dir is missing"]);
+
+    let log = nodes.dir.path().join("log");
+    let mut serve = misspelled(with_flags(&nodes, 0));
+    serve.stderr(std::fs::File::create(&log).unwrap());
+    let _node = Process::spawn(serve.stdout(Stdio::null()));
+    block_until("the node has warned and started", || {
+        let log = std::fs::read_to_string(&log).unwrap();
+        log.contains(WARNING) && log.contains("listening")
+    });
+}
+
+#[test]
+fn no_variable_of_a_documented_command_is_taken_for_a_mistake() {
+    let manual = include_str!("../../docs/reference/commands.md");
+    let names = manual
+        .split(|c: char| !c.is_ascii_uppercase() && c != '_')
+        .filter(|name| !["FENCEPOST_", "FENCEPOST_REGENERATE"].contains(name));
+    let variables = names.map(|name| (name.to_owned(), "1".to_owned()));
+    let sources = Sources::default().with_environment(variables);
+    assert!(sources.environment.contains_key("FENCEPOST_ENDPOINTS"));
+    assert_eq!(sources.warnings(), [""; 0]);
 }
 
 #[test]

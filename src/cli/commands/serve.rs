@@ -144,7 +144,15 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     keep_files_private();
     let path_from_env = std::env::var_os(CONFIG_ENV).filter(|path| !path.is_empty());
     let file = args.file.or_else(|| path_from_env.map(PathBuf::from));
-    let config = load_config(args.sources, file.as_deref());
+    let variables = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let sources = args.sources.with_environment(variables);
+    let of_variables = sources.warnings();
+    let config = load_config(sources, file.as_deref());
+    if config.is_err() {
+        // A misspelled variable may be why a setting is missing. The exit code must not depend on this output.
+        let _ = console::warn(of_variables.clone());
+    }
     let config = config.map_err(|errors| node_failure(&errors.into()))?;
     if args.check {
         io::stdout().lock().write_all(report(&config).as_bytes())?;
@@ -153,7 +161,7 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
             .map(unit::warnings_of_file)
             .unwrap_or_default();
         let fails = args.strict && !of_unit.is_empty();
-        console::warn(config.warnings().into_iter().chain(of_unit))?;
+        console::warn([of_variables, config.warnings(), of_unit].concat())?;
         return match fails {
             true => Err(Failure::silent(exit::CONFIGURATION)),
             false => Ok(()),
@@ -161,6 +169,9 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     }
     start_queued_logging(config.log_format, &config.log_level)
         .map_err(|error| Failure::new(exit::CONFIGURATION, error))?;
+    for warning in of_variables {
+        tracing::warn!(target: LOG_TARGET, "{warning}");
+    }
     if !cfg!(target_os = "linux") {
         tracing::warn!(
             target: LOG_TARGET,
@@ -188,11 +199,8 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     result.map_err(|error| report_node_error(&error, &config))
 }
 
-/// Reads the environment and the configuration file, and validates all settings together.
-fn load_config(flags: Sources, file: Option<&Path>) -> Result<Config, ConfigErrors> {
-    let variables = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let mut sources = flags.with_environment(variables);
+/// Reads the configuration file, and validates all settings together.
+fn load_config(mut sources: Sources, file: Option<&Path>) -> Result<Config, ConfigErrors> {
     if let Some(path) = file {
         sources = sources
             .with_file(path)

@@ -12,6 +12,7 @@ mod sources;
 mod tests;
 mod validate;
 mod values;
+mod variables;
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf, time::Duration};
 

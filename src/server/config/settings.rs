@@ -248,7 +248,8 @@ pub const SETTINGS: &[Setting] = &[
         kind: SettingKind::Switch,
         group: CLUSTER,
         help: "Lead only while no other node can, and then hand over. For a node that only breaks \
-               ties, or that is far from the clients. It still votes and stores all data.",
+               ties, or that is far from the clients. It still votes and stores all data. For a \
+               node, this is a switch; in the settings.toml of `cluster init`, it is a list of hosts.",
     },
     value(
         "heartbeat",

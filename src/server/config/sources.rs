@@ -7,7 +7,10 @@ use fencepost_core::{input_file, limits::CONFIG_FILE_BYTES_MAX};
 use super::{
     ConfigError,
     settings::{AGE_PREFIXES, SETTINGS, Setting, SettingKind},
+    values::boolean,
 };
+
+pub(super) const VARIABLE_PREFIX: &str = "FENCEPOST_";
 
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +75,7 @@ impl Sources {
     pub fn with_environment(mut self, all: impl IntoIterator<Item = (String, String)>) -> Self {
         self.environment = all
             .into_iter()
-            .filter(|(name, _)| name.starts_with("FENCEPOST_"))
+            .filter(|(name, _)| name.starts_with(VARIABLE_PREFIX))
             .collect();
         self
     }
@@ -101,7 +104,13 @@ impl Sources {
         let mut resolved = BTreeMap::new();
         for setting in SETTINGS {
             let from_file = in_file.remove(setting.name);
-            if let Some(raw) = self.resolve_setting(setting, from_file) {
+            if let Some(mut raw) = self.resolve_setting(setting, from_file) {
+                // `Config::is_on` and the TOML that `--check` prints need this spelling.
+                if setting.kind == SettingKind::Switch
+                    && let Ok(is_on) = boolean(&raw.text)
+                {
+                    raw.text = is_on.to_string();
+                }
                 resolved.insert(setting.name, raw);
             }
         }
@@ -227,8 +236,9 @@ fn unknown_key(path: &str, key: &str) -> ConfigError {
     ConfigError::general(message)
 }
 
-/// Returns the most similar candidate, if it is similar enough to explain a typing error.
-fn nearest(word: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
+/// Returns the most similar candidate, if it is similar enough to explain a typing error, or if `word` only adds
+/// a suffix to it, as `heartbeat_interval` does.
+pub(super) fn nearest(word: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
     const ALIKE: f64 = 0.7;
     candidates
         .map(|candidate| {
@@ -237,7 +247,9 @@ fn nearest(word: &str, candidates: impl Iterator<Item = String>) -> Option<Strin
                 candidate,
             )
         })
-        .filter(|(likeness, _)| *likeness >= ALIKE)
+        .filter(|(likeness, candidate)| {
+            *likeness >= ALIKE || word.starts_with(&format!("{candidate}_"))
+        })
         .max_by(|(a, _), (b, _)| a.total_cmp(b))
         .map(|(_, candidate)| candidate)
 }

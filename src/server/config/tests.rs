@@ -408,6 +408,28 @@ fn the_directory_decides_the_id_once_it_belongs_to_a_cluster() {
 }
 
 #[test]
+fn a_switch_has_the_spellings_of_the_commands() {
+    let with_switches = |text| {
+        let names = ["FENCEPOST_AVOID_LEADING", "FENCEPOST_INSECURE"];
+        Config::from_sources(&sources().with_environment(names.map(|name| variable(name, text))))
+    };
+    for (is_on, spellings) in [
+        (true, ["true", "True", "TRUE\r", "1"]),
+        (false, ["false", "False", "FALSE\r", "0"]),
+    ] {
+        for text in spellings {
+            let config = with_switches(text).unwrap();
+            assert_eq!((config.avoids_leading(), config.insecure), (is_on, is_on));
+            let printed = with_file(Sources::default(), &report(&config));
+            assert_eq!(Config::from_sources(&printed).unwrap().insecure, is_on);
+        }
+    }
+    for wrong in ["2", "ture", " "] {
+        assert_eq!(with_switches(wrong).unwrap_err().0.len(), 2, "{wrong}");
+    }
+}
+
+#[test]
 fn a_setting_without_effect_causes_a_warning() {
     let config = |sources| Config::from_sources(&sources).unwrap();
     let named = config(with_flag("tls-peer-name", "node.test"));

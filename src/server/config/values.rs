@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use fencepost_core::resource::ResourceName;
+use fencepost_core::{resource::ResourceName, switch};
 
 /// Each prefix adds two series to the metrics, and one search to a scrape.
 const PREFIXES_MAX: usize = 16;
@@ -41,23 +41,22 @@ pub(super) fn number(text: &str, min: u64, max: u64) -> Result<u64, String> {
 }
 
 pub(super) fn boolean(text: &str) -> Result<bool, String> {
-    text.parse()
-        .map_err(|_| format!("must be true or false, not `{text}`"))
+    // A blank variable must not turn off a switch of the file.
+    switch::parse(text)
+        .filter(|_| !text.trim().is_empty())
+        .ok_or_else(|| format!("must be true or false (or 1 or 0), not `{text}`"))
 }
 
+/// Raft's timers count milliseconds, so a finer time would be rounded after its validation.
 pub(super) fn duration(text: &str, min: Duration, max: Duration) -> Result<Duration, String> {
-    const UNITS: [(&str, u64); 3] = [("ms", 1), ("s", 1_000), ("m", 60_000)];
-    let wrong = || {
-        format!(
-            "must be a time with its unit (ms, s or m) from {min:?} to {max:?}, such as 250ms, not `{text}`"
-        )
-    };
-    let millis = parse_with_unit(text, &UNITS).ok_or_else(wrong)?;
-    let time = Duration::from_millis(millis);
-    if (min..=max).contains(&time) {
-        Ok(time)
-    } else {
-        Err(wrong())
+    match humantime::parse_duration(text) {
+        Ok(time) if !time.subsec_nanos().is_multiple_of(1_000_000) => Err(format!(
+            "must be a whole number of milliseconds, not `{text}`"
+        )),
+        Ok(time) if (min..=max).contains(&time) => Ok(time),
+        _ => Err(format!(
+            "must be a time with its unit from {min:?} to {max:?}, such as 250ms or 1.5s, not `{text}`"
+        )),
     }
 }
 
@@ -205,14 +204,24 @@ mod tests {
     #[test]
     fn durations_need_a_unit_and_respect_the_limits() {
         let (min, max) = (Duration::from_millis(10), Duration::from_secs(60));
-        assert_eq!(duration("50ms", min, max), Ok(Duration::from_millis(50)));
-        assert_eq!(duration("1m", min, max), Ok(Duration::from_secs(60)));
+        for (text, millis) in [
+            ("50ms", 50),
+            ("050 ms", 50),
+            ("1000ms", 1_000),
+            ("2\u{a0}s", 2_000),
+            ("1m", 60_000),
+            ("1.2s", 1_200),
+            ("1s 500ms", 1_500),
+        ] {
+            assert_eq!(duration(text, min, max), Ok(Duration::from_millis(millis)));
+        }
         for wrong in [
             "50",
             "",
             "ms",
             "-1s",
-            "1.5s",
+            "50.5ms",
+            "1,5s",
             "9ms",
             "61s",
             "99999999999999999999s",

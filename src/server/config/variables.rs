@@ -1,0 +1,142 @@
+//! Finds likely mistakes in the environment of a node. They are only warnings, because other programs share it.
+
+use super::{
+    Sources,
+    settings::{CONFIG_ENV, SETTINGS, Setting},
+    sources::{VARIABLE_PREFIX, nearest},
+};
+
+/// The variables that clients read, and those that `fencepost hold` sets, without the prefix.
+const OF_CLIENTS: [&str; 15] = [
+    "ACCESS_TOKEN_FILE",
+    "CA",
+    "CERT",
+    "CLUSTER_ID",
+    "ENDPOINTS",
+    "FOLLOW_MEMBERS",
+    "HOLD",
+    "HOLDER",
+    "KEY",
+    "RESOURCE",
+    "SEQUENCER",
+    "SEQUENCERS",
+    "SINGLE_CALLS",
+    "TIMEOUT",
+    "TOKEN",
+];
+
+impl Sources {
+    /// Returns likely mistakes in the variables, such as a misspelled name. They do not keep the node from starting.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        self.environment
+            .iter()
+            .filter(|(_, value)| !value.is_empty())
+            .filter_map(|(variable, value)| warning(variable, value))
+            .collect()
+    }
+}
+
+/// No warning shows a value, because it may be a secret.
+fn warning(variable: &str, value: &str) -> Option<String> {
+    let name = variable.strip_prefix(VARIABLE_PREFIX)?;
+    if name == "ISSUER" && value.starts_with(['"', '\'']) {
+        return Some(format!(
+            "{variable} has quotes, which become part of the name; remove them unless the cluster \
+             has already formed, because its issuer can never change"
+        ));
+    }
+    let is_for_tests = name.starts_with("TEST_") || name == "BINARY";
+    if node_variables().any(|known| known == name)
+        || OF_CLIENTS.contains(&name)
+        || is_for_tests
+        || is_service_link(name, value)
+    {
+        return None;
+    }
+    let suggestion = nearest(&name.to_ascii_uppercase(), node_variables())
+        .map(|known| format!("; did you mean {VARIABLE_PREFIX}{known}?"))
+        .unwrap_or_default();
+    let variable = variable.escape_debug();
+    Some(format!(
+        "{variable} is not a setting, so the node ignores it{suggestion}"
+    ))
+}
+
+/// Returns the names without the prefix, which would make all of them look alike.
+fn node_variables() -> impl Iterator<Item = String> {
+    let settings = SETTINGS.iter().map(Setting::env);
+    settings
+        .chain([CONFIG_ENV.to_owned()])
+        .map(|variable| variable.trim_start_matches(VARIABLE_PREFIX).to_owned())
+}
+
+/// Kubernetes describes each service in variables that begin with the service's name, such as `fencepost-peers`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let words: Vec<_> = name.split('_').collect();
+    match words[..] {
+        [.., "SERVICE", "HOST"]
+        | [.., "PORT", _, "TCP" | "UDP"]
+        | [.., "PORT", _, "TCP" | "UDP", _] => true,
+        [.., "PORT"] if value.contains("://") => true,
+        _ => name.contains("SERVICE_PORT"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn warnings(assignment: &str) -> String {
+        let (name, value) = assignment.split_once('=').unwrap();
+        let variable = (format!("FENCEPOST_{name}"), value.to_owned());
+        let sources = Sources::default().with_environment([variable]);
+        sources.warnings().concat()
+    }
+
+    #[test]
+    fn a_misspelled_variable_gets_the_nearest_setting() {
+        for (wrong, right) in [
+            ("AUDITLOG", "AUDIT_LOG"),
+            ("MAX_CONNECTION", "MAX_CONNECTIONS"),
+            ("HEARTBEAT_INTERVAL", "HEARTBEAT"),
+            ("ISSUER_NAME", "ISSUER"),
+            ("CONFIG_FILE", "CONFIG"),
+            ("LISTEN_PORT", "LISTEN"),
+            ("log-level", "LOG_LEVEL"),
+        ] {
+            let expected = format!(
+                "FENCEPOST_{wrong} is not a setting, so the node ignores it; did you mean FENCEPOST_{right}?"
+            );
+            assert_eq!(warnings(&format!("{wrong}=secret")), expected);
+        }
+        assert!(warnings("PORT=7100").ends_with("ignores it"));
+    }
+
+    #[test]
+    fn settings_and_the_variables_of_other_programs_cause_no_warning() {
+        for harmless in [
+            "ISSUER=prod",
+            "CONFIG=node.toml",
+            "AUDITLOG=",
+            "ENDPOINTS=a:1",
+            "TEST_FULL=1",
+            "SERVICE_HOST=10.0.0.1",
+            "SERVICE_PORT=7100",
+            "PEERS_SERVICE_PORT_RAFT=7200",
+            "PORT=tcp://10.0.0.1:7100",
+            "1_PORT_7100_TCP=tcp://10.0.0.1:7100",
+            "PORT_7100_TCP_PORT=7100",
+            "PORT_7100_TCP_ADDR=10.0.0.1",
+        ] {
+            assert_eq!(warnings(harmless), "");
+        }
+    }
+
+    #[test]
+    fn an_issuer_in_quotes_causes_a_warning() {
+        for quoted in ["ISSUER=\"prod\"", "ISSUER='prod'"] {
+            assert!(warnings(quoted).contains("has quotes"), "{quoted}");
+        }
+    }
+}
