@@ -5,7 +5,8 @@ FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --locked --release --bin fencepost
-RUN deploy/image-root target/release/fencepost /image && mkdir /data
+# A clone from Windows has no executable bits.
+RUN bash deploy/image-root target/release/fencepost /image && mkdir /data
 
 # deploy/releasing/parts/image.json has the same settings, for the image of a release.
 FROM scratch

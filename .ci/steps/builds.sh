@@ -29,6 +29,11 @@ step_rust_api() {
 
 step_installs() {
     .ci/installs
+    .ci/windows clients
+}
+
+step_windows() {
+    .ci/windows quick
 }
 
 # These print the path of the program, or FENCEPOST_BINARY.

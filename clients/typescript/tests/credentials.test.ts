@@ -46,7 +46,9 @@ function reloading(t: TestContext) {
   return { files, read, reloader, initial: reloader.current, warnings: collectWarnings(t) };
 }
 
-test("a change counts when two reads in a row agree, also behind a new link", async (t) => {
+const UNIX_ONLY = { skip: process.platform === "win32" && "Windows has no mkfifo, and its links need a privilege" };
+
+test("a change counts when two reads in a row agree, also behind a new link", UNIX_ONLY, async (t) => {
   const { files, read, initial, warnings } = reloading(t);
   assert.equal(await read(2), initial);
   writeFileSync(files.certFile, second.cert);
@@ -58,7 +60,7 @@ test("a change counts when two reads in a row agree, also behind a new link", as
   assert.deepEqual(warnings, []);
 });
 
-test("a pipe keeps its contents while other files change", async (t) => {
+test("a pipe keeps its contents while other files change", UNIX_ONLY, async (t) => {
   const files = writeFiles(t, TTL_MS);
   const keyFile = `${files.keyFile}.pipe`;
   execFileSync("mkfifo", [keyFile]);

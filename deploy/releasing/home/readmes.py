@@ -69,7 +69,7 @@ def _libraries(files: Files, home: Home) -> None:
         files,
         "clients/typescript/README.md",
         r"pnpm installs it from the git repository\. .*?\.tgz pg\n\n",
-        f"{command}\nTo test it, run `npm ci && npm test` in this directory. It needs no cluster and no database.\n",
+        f"{command}\nTo test it, run `npm ci` and `npm test` in this directory. It needs no cluster and no database.\n",
     )
 
 
