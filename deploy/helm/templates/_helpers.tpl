@@ -119,5 +119,5 @@ matchExpressions:
 
 {{/* The text of a file of the chart. The argument is a list of the root context and the path. */}}
 {{- define "fencepost.file" -}}
-{{ (first .).Files.Get (last .) | required (printf "the chart lacks %s: copy it with `helm package`, which follows links" (last .)) }}
+{{ (first .).Files.Get (last .) | required (printf "the chart lacks %s, because its link `monitoring` is broken, as in a clone on Windows. Replace the link with a copy of the directory deploy/monitoring" (last .)) }}
 {{- end }}
