@@ -63,6 +63,7 @@ mod tickets;
 mod time_to_stop;
 mod timeouts;
 mod trials;
+mod workload_identity;
 mod wrong;
 
 pub(crate) use language::reserve_core;

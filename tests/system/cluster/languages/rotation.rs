@@ -18,9 +18,9 @@ use super::{
 };
 
 /// A client uses changed files within this time.
-const PROMISED: Duration = Duration::from_secs(20);
+pub(super) const PROMISED: Duration = Duration::from_secs(20);
 const TTL: Duration = Duration::from_secs(12);
-const WARNING: &str = "changed and cannot be used";
+pub(super) const WARNING: &str = "changed and cannot be used";
 
 /// The callers, with their variables and files.
 const CALLERS: [(&str, &[(&str, &str)]); 2] = [

@@ -118,6 +118,13 @@ async fn only_its_caller_uses_a_ticket(owner: &Driver, other: &Driver) {
 }
 
 pub(super) async fn start_secured_node() -> Cluster {
+    let mut cluster = secured_node().await;
+    cluster.start_all();
+    cluster
+}
+
+/// Prepares the files and settings of a node, and does not start it.
+pub(super) async fn secured_node() -> Cluster {
     let mut cluster = Cluster::new(1).await;
     let dir = cluster.layout.dir().to_owned();
     let ip = cluster.layout.client_address(1).ip();
@@ -139,7 +146,6 @@ pub(super) async fn start_secured_node() -> Cluster {
     ] {
         cluster.set_flag(flag, dir.join(file).to_str().unwrap());
     }
-    cluster.start_all();
     cluster
 }
 
