@@ -4,7 +4,7 @@ use crate::markdown;
 use crate::tree::{Tree, assert_none, assert_one};
 
 const PAGE: &str = "docs/troubleshooting.md";
-const PRODUCT: [&str; 2] = ["src/", "clients/python/src/"];
+const PRODUCT: [&str; 3] = ["src/", "clients/go/", "clients/python/src/"];
 
 /// Returns the rows of all tables of messages. Each section has one table.
 fn rows(tree: &Tree) -> Vec<Vec<String>> {
@@ -14,9 +14,9 @@ fn rows(tree: &Tree) -> Vec<Vec<String>> {
         .collect()
 }
 
-/// Returns the strings in a Rust or Python file of the product, except those in comments, docstrings and tests.
+/// Returns the strings in a Rust, Go or Python file of the product, except those in comments, docstrings and tests.
 fn product_strings(tree: &Tree, path: &str) -> Vec<String> {
-    if path.contains("/test") || !PRODUCT.iter().any(|prefix| path.starts_with(prefix)) {
+    if path.contains("test") || !PRODUCT.iter().any(|prefix| path.starts_with(prefix)) {
         return Vec::new();
     }
     let comment = if path.ends_with(".py") { "#" } else { "//" };
@@ -98,6 +98,7 @@ fn a_message_that_the_product_lacks_is_detected() {
         ("src/a.rs", r#"fail("a") // "lock a is busy""#),
         ("src/a.rs", r#"mod tests { "lock a is busy" }"#),
         ("src/a/tests.rs", r#""lock a is busy""#),
+        ("clients/go/a_test.go", r#""lock a is busy""#),
         ("tests/a.rs", r#""lock a is busy""#),
         (python, r#"pass  # "lock a is busy""#),
         (python, r#""""lock a is busy""""#),
