@@ -1,3 +1,5 @@
+//go:build go1.23
+
 package main
 
 import (
@@ -50,7 +52,8 @@ func (l *Leadership) IsLive() bool { return l.newest.Load().Check() == nil }
 func (c Candidate) Lead(ctx context.Context, work func(context.Context, *Leadership) error) error {
 	for {
 		err := c.run(ctx, work)
-		if _, isStale := errors.AsType[*guard.StaleError](err); !isStale && !errors.Is(err, fencepost.ErrLost) {
+		var stale *guard.StaleError
+		if !errors.As(err, &stale) && !errors.Is(err, fencepost.ErrLost) {
 			return err
 		}
 		slog.Warn("no longer the leader", "resource", c.Resource, "error", err)
@@ -125,6 +128,6 @@ func (c Candidate) serveTerm(term context.Context, lease *fencepost.Lease, l *Le
 }
 
 func isNotRenewed(err error) bool {
-	loss, ok := errors.AsType[*fencepost.LostError](err)
-	return ok && loss.Reason == fencepost.LossNotRenewed
+	var loss *fencepost.LostError
+	return errors.As(err, &loss) && loss.Reason == fencepost.LossNotRenewed
 }
