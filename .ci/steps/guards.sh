@@ -4,11 +4,13 @@
 # The recipes of docs/guards/unfenced-calls.md and outages.md, with clusters in memory. Also lints the other recipes in Python.
 step_payment() {
     local python="$PWD/target/payment-recipe"
-    install_python_client "$python" mypy ruff
+    install_python_client "$python" -c "$PWD/tests/recipes/gevent.txt" mypy ruff celery-types types-gevent
     lint_python_recipes "$python" examples/recipes tests/recipes/*.py
-    "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{leader,payment}.py tests/recipes/*.py
+    "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{gevent_hold,leader,payment}.py tests/recipes/*.py
     PYTHONPATH=examples/recipes "$python/bin/python" -B -m pytest --quiet -p no:cacheprovider \
         tests/recipes/test_{leader_in_memory,payment}.py
+    # With this constraint, the compiler and vet refuse whatever the client's oldest Go lacks.
+    diff <(sed -En 's|^go (1\.[0-9]+).*|//go:build go\1|p' clients/go/go.mod) <(head -1 clients/go/examples/leader/leader.go)
     go_examples vet ./leader
     go_examples test -vet=off ./leader
 }
@@ -24,7 +26,7 @@ go_examples() {
     CGO_ENABLED=0 GOWORK=off go -C clients/go/examples "$@"
 }
 
-# The recipes of docs/guards/other-stacks.md, redis.md and outages.md.
+# The recipes of docs/guards/other-stacks.md, redis.md and outages.md, and those for BullMQ and gevent.
 step_recipes() {
     php -r 'exit((int) !extension_loaded("pdo_pgsql"));' &>/dev/null || apt_install php-cli php-pgsql
     ruby -r active_record -r pg -e '' 2>/dev/null || apt_install ruby ruby-activerecord ruby-pg
@@ -40,7 +42,7 @@ step_recipes() {
         (cd "$packages" && npm ci --ignore-scripts --no-audit --no-fund && cp package-lock.json node_modules/.installed-lock)
     fi
     local leaders="$PWD/target/leader-recipe"
-    install_python_client "$leaders"
+    install_python_client "$leaders" -r "$PWD/tests/recipes/gevent.txt"
     go_examples build -ldflags=-w -o "$leaders/bin/go-leader" ./leader
     FENCEPOST_BINARY="$(debug_binary)" tests/recipes/run "$packages" "$python" "$leaders"
 }

@@ -225,7 +225,7 @@ def test_asyncio_that_does_not_wake_the_loop_is_refused(client, monkeypatch, wak
 def test_green_threads_are_refused(client, monkeypatch):
     monkey = types.SimpleNamespace(is_module_patched=lambda name: name == "threading")
     monkeypatch.setitem(sys.modules, "gevent.monkey", monkey)
-    with pytest.raises(FencepostError, match=r"gevent.*JSON API"), client.hold("r"):
+    with pytest.raises(FencepostError, match=r"gevent_hold\.py.*JSON API"), client.hold("r"):
         pass
 
 

@@ -117,14 +117,15 @@ def require_real_threads() -> None:
     gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
     if gevent and gevent.is_module_patched("threading"):
         library = "gevent"
+        recipe = "copy examples/recipes/gevent_hold.py (docs/reference/clients.md#gevent), or "
     elif eventlet and eventlet.is_monkey_patched("thread"):
-        library = "eventlet"
+        library, recipe = "eventlet", ""
     else:
         return
     raise FencepostError(
-        f"{library} has replaced the threads that renew leases; use workers with real threads or"
-        " processes, such as `gunicorn -k gthread` or `celery worker -P prefork`, or call the JSON"
-        " API, which needs no threads (docs/locks-over-http.md)"
+        f"{library} has replaced the threads that renew leases; {recipe}use workers with real"
+        " threads or processes, such as `gunicorn -k gthread` or `celery worker -P prefork`, or"
+        " call the JSON API, which needs no threads (docs/locks-over-http.md)"
     )
 
 
