@@ -173,7 +173,9 @@ func (l *Lease) applyRenewal(sent time.Duration, outcome *pb.RenewOutcome) {
 func (l *Lease) recordFailure(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.renewalFailure = err
+	if l.client.now() < l.deadline { // A later failure has not caused the loss.
+		l.renewalFailure = err
+	}
 	if l.reporting {
 		failure := &CallError{method: "Renew", status: status.Convert(err)}
 		l.reportLocked(EventRenewalFailed, max(l.deadline-l.client.now(), 0), failure)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
@@ -79,16 +80,26 @@ func describeEnd(ended *pb.Ended) (LossReason, error) {
 	return cmp.Or(lossReasons[ended.How], LossUnknown), fmt.Errorf("the grant has ended (%s)", how)
 }
 
-// describeLateRenewal explains a missed deadline. After a long stall, the failure of the last attempt would
-// blame the cluster. The failure may be nil.
+// describeLateRenewal explains a missed deadline. The failure of the last attempt may be nil.
 func describeLateRenewal(ttl, stalled time.Duration, failure error) error {
 	const summary = "the lease was not renewed in time"
 	switch {
 	case stalled >= ttl/3:
 		return fmt.Errorf("%s: this process was stalled for %.1f s; it was probably paused or suspended, "+
-			"or had no CPU time or too little memory; use a longer TTL than %v", summary, stalled.Seconds(), ttl)
+			"or had no CPU time or too little memory; use a longer TTL than %v%s", summary, stalled.Seconds(), ttl, describeFailureInStall(failure))
 	case failure != nil:
 		return fmt.Errorf("%s: %s", summary, status.Convert(failure).Message())
 	}
 	return errors.New(summary)
+}
+
+// describeFailureInStall omits the node and the advice of a timeout, because a stall causes those at healthy nodes too.
+func describeFailureInStall(failure error) string {
+	switch {
+	case failure == nil:
+		return ""
+	case status.Code(failure) == codes.DeadlineExceeded && errorInfo(failure) == nil:
+		return "; also, the last renewal timed out, because of the stall or an outage"
+	}
+	return "; also, the last renewal failed: " + status.Convert(failure).Message()
 }

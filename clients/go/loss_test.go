@@ -136,7 +136,7 @@ func (f *fake) stall(duration time.Duration) {
 	f.suspended.Add(int64(duration))
 }
 
-func TestLossAfterAStallSaysSo(t *testing.T) {
+func TestLossAfterAStallNamesItAndTheLastFailure(t *testing.T) {
 	for _, timerRunsFirst := range []bool{false, true} {
 		simulate(t, on("Renew", func(e *exchange) { e.fail(codes.Unavailable, nil) }), func(f *fake) {
 			err := f.run(func(context.Context, *Lease) error {
@@ -148,8 +148,39 @@ func TestLossAfterAStallSaysSo(t *testing.T) {
 			})
 			equal(f, reasonIn(err), LossNotRenewed)
 			f.wantText(err, "this process was stalled for 4.2 s")
-			f.wantText(err, "use a longer TTL")
-			equal(f, strings.Contains(err.Error(), "scripted"), false)
+			f.wantText(err, "use a longer TTL than 3s; also, the last renewal failed: ")
+			f.wantText(err, "scripted")
+		})
+	}
+}
+
+func TestStallBlamesNoHealthyNode(t *testing.T) {
+	for _, c := range []struct {
+		name, ending string
+		stallAfter   time.Duration
+		renewal      func(*exchange)
+	}{
+		{"a timeout", "timed out, because of the stall or an outage", 1600 * ms, (*exchange).hang},
+		{"an outdated failure", "TTL than 3s", 1600 * ms, func(e *exchange) {
+			if e.number == 1 {
+				e.fail(codes.Unavailable, nil)
+			}
+		}},
+		{"a failure after the deadline", "TTL than 3s", 1010 * ms, func(e *exchange) {
+			e.delay(50 * ms)
+			e.fail(codes.Unavailable, nil)
+		}},
+	} {
+		simulate(t, on("Renew", c.renewal), func(f *fake) {
+			err := f.run(func(ctx context.Context, _ *Lease) error {
+				time.Sleep(c.stallAfter)
+				f.stall(time.Minute)
+				<-ctx.Done()
+				return nil
+			})
+			if reasonIn(err) != LossNotRenewed || !strings.HasSuffix(err.Error(), c.ending) {
+				f.Errorf("%s: got %v", c.name, err)
+			}
 		})
 	}
 }

@@ -1,6 +1,8 @@
 """A process that is stalled keeps its leases if it can, and otherwise names the cause."""
 
 import asyncio
+import math
+import re
 import subprocess
 import sys
 import threading
@@ -14,6 +16,9 @@ from fake_cluster import PATIENCE, FakeCluster, eventually, fail, hang
 
 from fencepost import Client, Lease, LeaseLostError, _clock, _connection, _fork, _renewer, _threads
 from fencepost._channel import open_channel
+from fencepost._loss import RenewalFailure
+from fencepost._node import AttemptError, Code
+from fencepost._renewal import apply_failure
 from fencepost._stall_renewer import StallRenewer
 from fencepost._stalls import Stalls
 
@@ -76,16 +81,57 @@ def test_stalls_add_up_from_a_given_time() -> None:
     assert stalls.since(at(0), at(100.1)) == pytest.approx(5)
 
 
-def test_loss_after_a_stall_blames_no_endpoint(
-    cluster: FakeCluster, client: Client, clock: Clock
+@pytest.mark.parametrize(
+    ("error", "ending"),
+    [
+        (AttemptError("", Code.UNAVAILABLE), "failed: check node-1"),
+        (AttemptError("", Code.DEADLINE_EXCEEDED, {"effect": "unknown"}), "failed: check node-1"),
+        (AttemptError("", Code.DEADLINE_EXCEEDED), "timed out, because of the stall or an outage"),
+    ],
+)
+def test_loss_after_a_stall_names_it_and_the_last_failure(
+    client: Client, clock: Clock, error: AttemptError, ending: str
 ) -> None:
     lease = client.hold("r").acquire()
-    lease._grant.record_failure("check the endpoints, and TLS")
+    apply_failure([lease._grant], error, "check node-1", _clock.now())
     clock.advance(42.1)
     message = message_of(lease)
     assert "this process was stalled for 42.0 s" in message
-    assert all(word in message for word in ("GIL", "longer TTL"))
-    assert not any(word in message for word in ("endpoints", "TLS"))
+    assert message.endswith(f"GIL; use a longer TTL; also, the last renewal {ending}")
+
+
+def test_loss_names_no_failure_that_is_outdated_or_after_the_deadline(
+    client: Client, clock: Clock
+) -> None:
+    lease = client.hold("r").acquire()
+    lease._grant.record_failure(RenewalFailure("before the renewal"), _clock.now())
+    lease._grant.extend(_clock.now(), 30_000)
+    lease._grant.record_failure(RenewalFailure("overtaken by the renewal"), at(-5))
+    clock.advance(42)
+    lease._grant.record_failure(RenewalFailure("after the deadline"), _clock.now())
+    assert message_of(lease).endswith("use a longer TTL")
+    assert lease._grant.failing_since == math.inf
+
+
+@pytest.mark.usefixtures("busy_loop")
+def test_renewals_after_a_stall_report_their_failures(
+    cluster: FakeCluster,
+    clock: Clock,
+    caplog: pytest.LogCaptureFixture,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("fencepost._call._WARNING_DELAY", 0)
+    cluster.script("Renew", *[fail("UNAVAILABLE")] * 100)
+    events: list[Any] = []
+    with Client(cluster.endpoints, timeout=PATIENCE, listener=events.append) as client:
+        lease = client.hold("r").acquire()
+        clock.advance(4)
+        eventually(lambda: events and events[-1].kind == "renewal_failed")
+        assert events[-1].error.code == Code.UNAVAILABLE.value[0]
+        eventually(lambda: "the cluster is unavailable; retrying: " in caplog.text)
+        assert {record.threadName for record in caplog.records} == {"fencepost-log"}
+        clock.advance(30)
+        assert re.search("stalled for .* failed: .*scripted failure", message_of(lease))
 
 
 def test_loss_in_an_outage_names_no_earlier_or_short_stall(
@@ -202,6 +248,8 @@ def test_fork_cancels_a_renewal_after_a_stall(
     cluster: FakeCluster, client: Client, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_fork, "_CANCEL_SECONDS", PATIENCE)
+    failures: list[object] = []
+    monkeypatch.setattr(StallRenewer, "_report", lambda *report: failures.append(report))
     cluster.script("Renew", hang, hang)
     lease = client.hold("r", ttl=3000).acquire()
     clock.advance(400)
@@ -214,6 +262,7 @@ def test_fork_cancels_a_renewal_after_a_stall(
     finally:
         _fork.gate.open()
     eventually(lambda: lease.remaining() == pytest.approx(29.9))
+    assert not failures
 
 
 def test_series_of_forks_does_not_starve_a_blocking_call(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -145,6 +145,11 @@ export class Grant {
     return !this.#end;
   }
 
+  /** Keeps the error of a renewal for the loss. One after the deadline has not caused it. */
+  recordFailure(error: unknown): void {
+    if (this.remainingMs() > 0) this.renewalError = error;
+  }
+
   /** A loss is final, so an acknowledgement after the deadline does not count. */
   renewed(acknowledgement: Acknowledgement): void {
     if (!this.isLive()) return;

@@ -2,6 +2,7 @@
 
 import { LeaseLostError, type LossReason } from "./errors.js";
 import { EndedHow, type RenewOutcome } from "./gen/fencepost/v1/issuer_pb.js";
+import { isTimeout, StatusError } from "./status.js";
 
 export interface Loss {
   reason: LossReason;
@@ -32,13 +33,21 @@ export function lossIn(outcome: RenewOutcome["outcome"] | undefined): Loss | und
   return outcome?.case === "ended" ? endedAs(outcome.value.how) : undefined;
 }
 
-/** After a long stall, it omits the error of the renewals, whose advice about endpoints would mislead. */
+/** Returns the loss at the deadline, with a long stall and the last failure if there were any. */
 export function notRenewed(ttlMs: number, stalledMs: number, renewalError: unknown): Loss {
   const why = "its lease was not renewed in time";
   if (stalledMs < ttlMs / 3) return { reason: "not_renewed", why, cause: renewalError };
   const stall = `this process was stalled for ${(stalledMs / 1000).toFixed(1)} s`;
   const causes = "a blocked event loop, garbage collection or a lack of CPU time, or it was paused or suspended";
-  return { reason: "not_renewed", why: `${why}; ${stall}, probably by ${causes}; use a longer TTL` };
+  const stalled = `${why}; ${stall}, probably by ${causes}; use a longer TTL`;
+  if (!renewalError) return { reason: "not_renewed", why: stalled };
+  // A stall makes calls to healthy nodes time out, so the advice about endpoints would mislead.
+  if (renewalError instanceof StatusError && isTimeout(renewalError) && !renewalError.info) {
+    const timeout = "also, the last renewal timed out, because of the stall or an outage";
+    return { reason: "not_renewed", why: `${stalled}; ${timeout}` };
+  }
+  const failure = renewalError instanceof Error ? renewalError.message : "see the cause";
+  return { reason: "not_renewed", why: `${stalled}; also, the last renewal failed: ${failure}`, cause: renewalError };
 }
 
 export function lossError(resource: string, { reason, why, cause }: Loss): LeaseLostError {

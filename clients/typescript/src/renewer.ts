@@ -104,7 +104,7 @@ export class Renewer {
       try {
         await this.#call(batch, attemptMs);
       } catch (error) {
-        for (const grant of batch.grants) grant.renewalError = error;
+        for (const grant of batch.grants) grant.recordFailure(error);
         if (error instanceof CallFailedError && error.code === status.PERMISSION_DENIED && batch.grants.size > 1) {
           // A permission that was withdrawn for one resource fails the whole call.
           const rest = [...batch.grants];
@@ -128,7 +128,7 @@ export class Renewer {
     };
     // The call ends with the first lease, so that longer ones do not inherit its short attempts.
     const timeoutMs = Math.min(...grants.map((grant) => grant.remainingMs()));
-    const onFailure = (error: Error) => grants.forEach((grant) => (grant.renewalError = error));
+    const onFailure = (error: Error) => grants.forEach((grant) => grant.recordFailure(error));
     const onAnyFailure = (error: unknown) => batch.grants.forEach((grant) => grant.reportFailedRenewal(error));
     const limits = { attemptMs, timeoutMs, onFailure, onAnyFailure, signal: batch.stop.signal };
     const { outcomes } = await this.transport.call(Issuer.method.renew, request, limits);

@@ -10,7 +10,9 @@ import { monotonic } from "../src/clock.js";
 import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { LeaseLostError, type Event, type Lease, type LeaseGroup } from "../src/index.js";
 import { Grant } from "../src/lease.js";
+import { notRenewed } from "../src/loss.js";
 import { StallMeter } from "../src/stalls.js";
+import { StatusError } from "../src/status.js";
 import { MemoryCluster } from "../src/testing/index.js";
 import { failure, fakeCluster, granted, noResponse, outcome, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { steppable, stopped, until } from "./support.js";
@@ -98,7 +100,7 @@ test("a leader that has superseded its own earlier request has lost nothing", as
 });
 
 for (const [name, clock] of Object.entries({ "a blocked event loop": monotonic, "a suspend": Date })) {
-  test(`a loss after ${name} names the stall instead of the endpoints, also before any timer runs`, async (t) => {
+  test(`a loss after ${name} names the stall and the last failure, also before any timer runs`, async (t) => {
     const { client, renew } = await fakeCluster(t);
     const step = steppable(t, clock);
     const lease = await client.acquire("a", { ttlMs: TTL_MS });
@@ -107,10 +109,33 @@ for (const [name, clock] of Object.entries({ "a blocked event loop": monotonic, 
     await until(() => renew.requests.length >= 2);
     step(TTL_MS * 0.6);
     assert.throws(() => lease.check(), lost("not_renewed"));
-    assert.match(lossOf(lease).message, /this process was stalled for (2999|30\d\d)\.\d s, .* use a longer TTL$/);
-    assert.doesNotMatch(inspect(lossOf(lease)), /endpoints|TLS|refused by the test/);
+    assert.match(lossOf(lease).message, /this process was stalled for (2999|30\d\d)\.\d s, .* use a longer TTL; /);
+    assert.match(lossOf(lease).message, /; also, the last renewal failed: .*UNAVAILABLE/);
+    assert.match(inspect(lossOf(lease).cause), /refused by the test/);
   });
 }
+
+test("a timeout during a stall blames no node, unless the node has reported it", () => {
+  const lossAfter = (info?: Record<string, string>) =>
+    notRenewed(3000, 2000, new StatusError("node-1 is late", status.DEADLINE_EXCEEDED, info));
+  assert.match(lossAfter().why, /the last renewal timed out, because of the stall or an outage$/);
+  assert.doesNotMatch(inspect(lossAfter()), /node-1/);
+  assert.match(lossAfter({ effect: "unknown" }).why, /the last renewal failed: node-1 is late$/);
+});
+
+test("a loss names no failure from before the last acknowledged renewal, or after the deadline", async (t) => {
+  const { client, renew } = await fakeCluster(t);
+  const step = steppable(t, Date);
+  const lease = await client.acquire("a", { ttlMs: TTL_MS });
+  const renewals = t.mock.method(Grant.prototype, "renewed");
+  renew.next.push(failure(status.UNAVAILABLE));
+  step(TTL_MS / 2);
+  await until(() => renewals.mock.callCount() === 1);
+  step(TTL_MS);
+  (renewals.mock.calls[0]!.this as Grant).recordFailure(new Error("the node has closed the connection"));
+  assert.throws(() => lease.check(), { ...lost("not_renewed"), message: /use a longer TTL$/ });
+  assert.equal(lossOf(lease).cause, undefined);
+});
 
 test("a stall before the last acknowledged renewal does not explain a loss", async (t) => {
   const { client, renew } = await fakeCluster(t);

@@ -214,9 +214,18 @@ impl Lease {
     }
 
     /// Records a failed renewal, which says nothing about the lease itself.
-    pub(super) fn record_failure(&self, cause: &Arc<Error>, is_new: bool) {
+    pub(super) fn record_failure(
+        &self,
+        now: BootInstant,
+        sent: BootInstant,
+        cause: &Arc<Error>,
+        is_new: bool,
+    ) {
         self.state.send_if_modified(|state| {
-            state.cause = Some(Arc::clone(cause));
+            // It explains no loss if it comes after the deadline, or a later renewal has succeeded.
+            if now < state.lost_at && state.start() <= Some(sent) {
+                state.cause = Some(Arc::clone(cause));
+            }
             if is_new && state.lost.is_none() {
                 let left = |now| state.lost_at.since(now);
                 self.report(state, EventKind::RenewalFailed, Some(cause), left);

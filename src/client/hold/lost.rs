@@ -8,7 +8,8 @@ use fencepost_core::grant::EndedHow;
 use fencepost_core::resource::ResourceName;
 use fencepost_core::token::Token;
 
-use crate::Error;
+use crate::pipeline::SILENT;
+use crate::{Cause, Error};
 
 /// The loss of a lock. It is final: the handle never becomes valid again.
 #[derive(Debug, Clone)]
@@ -84,17 +85,32 @@ impl fmt::Display for LockLost {
                 f.write_str("the runtime that renewed it has shut down")?
             }
         }
-        // After a stall, the last failure is probably a timeout at a healthy node.
-        match (self.stall, &self.cause) {
-            (Some(stall), _) => write!(
+        if let Some(stall) = self.stall {
+            write!(
                 f,
                 "; this process was stalled for {:.1} s: it was paused, had no CPU time, or blocked its runtime. \
                  A longer TTL outlasts such a stall",
                 stall.as_secs_f64()
-            ),
-            (None, Some(cause)) => write!(f, "; {cause}"),
-            (None, None) => Ok(()),
+            )?;
         }
+        match self.cause() {
+            Some(cause) if self.stall.is_none() => write!(f, "; {cause}"),
+            Some(cause) if is_timeout(cause) => {
+                f.write_str("; also, the last renewal timed out, because of the stall or an outage")
+            }
+            Some(cause) => write!(f, "; also, the last renewal failed: {cause}"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns whether the client gave up waiting. A stall causes that at a healthy node too.
+fn is_timeout(error: &Error) -> bool {
+    match error.last_cause() {
+        Some(Cause::NoAnswer { .. }) => true,
+        Some(Cause::ConnectionBroken { detail, .. }) => detail.ends_with(SILENT),
+        Some(_) => false,
+        None => error.may_retry(),
     }
 }
 

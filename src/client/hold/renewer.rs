@@ -135,10 +135,10 @@ impl Renewer {
     }
 
     /// Records why a renewal has failed. If one of its leases is lost later, the error contains this cause.
-    fn record_failure(&self, batch: &RenewalBatch, cause: Error) {
+    fn record_failure(&self, now: BootInstant, batch: &RenewalBatch, cause: Error) {
         self.state()
             .schedule
-            .record_failure(batch, &Arc::new(cause));
+            .record_failure(now, batch, &Arc::new(cause));
     }
 }
 
@@ -217,7 +217,7 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
 
 async fn renew(client: Client, batch: RenewalBatch) -> (RenewalBatch, BatchResult) {
     let clock = Arc::clone(&client.shared.clock);
-    let on_silence = |error| client.renewer.record_failure(&batch, error);
+    let on_silence = |error| client.renewer.record_failure(client.now(), &batch, error);
     let renewing = client.renew_once(&batch.renewals, batch.patience, batch.timeout, on_silence);
     let outcomes = tokio::select! {
         outcomes = renewing => outcomes.map_err(|error| Some(Arc::new(error))),

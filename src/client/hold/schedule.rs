@@ -81,6 +81,7 @@ pub(super) struct RenewalBatch {
     pub(super) renewals: Vec<Renewal>,
     /// A lease may leave the schedule while its renewal is on the way.
     leases: Vec<Arc<Lease>>,
+    sent: BootInstant,
     /// When the last lease of the batch is lost if no renewal succeeds.
     pub(super) lost_at: BootInstant,
     /// If the node does not respond within this time, further renewals avoid it.
@@ -269,6 +270,7 @@ impl Schedule {
             ids: Vec::with_capacity(chunk.len()),
             renewals: Vec::with_capacity(chunk.len()),
             leases: Vec::with_capacity(chunk.len()),
+            sent: now,
             lost_at: now,
             patience: RESEND_DELAY,
             timeout: longest,
@@ -353,7 +355,7 @@ impl Schedule {
             false => RETRY_DELAY,
         };
         if let Some(cause) = &cause {
-            self.record_failure(batch, cause);
+            self.record_failure(now, batch, cause);
         }
         for id in &batch.ids {
             let Some(entry) = self.leases.get_mut(id) else {
@@ -368,10 +370,15 @@ impl Schedule {
 
     /// Records `cause` for all leases in the batch. If one of them is lost later, its error contains the
     /// cause.
-    pub(super) fn record_failure(&self, batch: &RenewalBatch, cause: &Arc<Error>) {
+    pub(super) fn record_failure(
+        &self,
+        now: BootInstant,
+        batch: &RenewalBatch,
+        cause: &Arc<Error>,
+    ) {
         let leases = batch.ids.iter().filter_map(|id| self.leases.get(id));
         let is_new = !batch.has_failed.swap(true, Ordering::Relaxed);
-        leases.for_each(|entry| entry.lease.record_failure(cause, is_new));
+        leases.for_each(|entry| entry.lease.record_failure(now, batch.sent, cause, is_new));
     }
 }
 
@@ -379,7 +386,7 @@ impl Schedule {
 mod tests {
     use super::super::lease::tests::{at, granted};
     use super::*;
-    use crate::EndedGrant;
+    use crate::{Cause, EndedGrant};
 
     const TTL: Duration = Duration::from_secs(30);
 
@@ -512,6 +519,50 @@ mod tests {
             let named = named.and_then(|(_, rest)| rest.split(':').next());
             assert_eq!(named, stall, "{runs:?}: {message}");
         }
+    }
+
+    fn refused() -> Cause {
+        Cause::Unreachable {
+            address: "node:1".parse().unwrap(),
+            detail: "refused".to_owned(),
+        }
+    }
+
+    fn fail_batch(schedule: &mut Schedule, now: u64, batch: &RenewalBatch, cause: Cause) {
+        let error = Error::new("renew", ErrorKind::Unavailable).with_cause(Some(cause), None);
+        schedule.apply_outcomes(at(now), batch, Err(Some(Arc::new(error))));
+    }
+
+    #[test]
+    fn a_loss_after_a_stall_names_it_and_the_last_failure_before_the_deadline() {
+        let timeout = Cause::NoAnswer {
+            address: "node:1".parse().unwrap(),
+            waited: Duration::from_secs(1),
+        };
+        for (failed_at, cause, ending) in [
+            (11_000, refused(), "node:1 cannot be reached: refused"),
+            (11_000, timeout, "because of the stall or an outage"),
+            (40_000, refused(), "outlasts such a stall"),
+        ] {
+            let mut schedule = Schedule::default();
+            let lease = insert(&mut schedule, "a", 1, 0);
+            let batch = take_batch(&mut schedule, 10_000);
+            fail_batch(&mut schedule, failed_at, &batch, cause);
+            let message = lease.state(at(40_000)).lost().unwrap().to_string();
+            assert!(message.contains("was stalled for"), "{message}");
+            assert!(message.ends_with(ending), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_loss_names_no_failure_of_a_renewal_that_another_has_overtaken() {
+        let mut schedule = Schedule::default();
+        let lease = insert(&mut schedule, "a", 1, 0);
+        let first = take_batch(&mut schedule, 10_000);
+        let second = take_batch(&mut schedule, 11_000);
+        schedule.apply_outcomes(at(11_001), &second, Ok(vec![renewed(11_000)]));
+        fail_batch(&mut schedule, 12_000, &first, refused());
+        assert!(lease.state(at(60_000)).lost().unwrap().cause().is_none());
     }
 
     #[test]

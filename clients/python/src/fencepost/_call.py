@@ -236,6 +236,13 @@ class Calls:
             self._warned_at = _clock.monotonic()
             warn("the cluster is unavailable; retrying: %s", cause)
 
+    def warn_if_lasting(
+        self, error: AttemptError, failing_since: float, outage_began: float | None = None
+    ) -> None:
+        """Logs failures that have outlasted an election. Any thread may call it."""
+        if (now := _clock.monotonic()) > failing_since + _WARNING_DELAY:
+            self.warn_unavailable(self.explain(error), outage_began or now - _WARNING_INTERVAL)
+
     async def _retry(
         self,
         attempt: Callable[[Node, Backoff], Coroutine[Any, Any, Reply]],
@@ -307,12 +314,10 @@ class Calls:
 
     def _report_failure(self, error: AttemptError, backoff: Backoff, budget: Budget) -> None:
         """Reports an attempt that will be retried."""
-        now, outage = _clock.monotonic(), budget.outage
+        outage = budget.outage
         if outage and (failure := self._failure(error, budget))._is_outage:
             outage.record(failure)
-        if now > backoff.failing_since + _WARNING_DELAY:
-            since = outage.began if outage and outage.began else now - _WARNING_INTERVAL
-            self.warn_unavailable(self.explain(error), since)
+        self.warn_if_lasting(error, backoff.failing_since, outage.began if outage else None)
 
     def _accept(self, node: Node, attempt: int, response: Any) -> None:
         header = response.header  # Each access makes a new object.

@@ -233,7 +233,7 @@ class GrpcConnection(Connection):
 
     def _error(self, call: Any, credentials: Credentials | None) -> AttemptError:
         """Returns the error of a call, at whose start the node had `credentials`."""
-        code, details, info = call.code(), call.details(), _error_info(call)
+        code, details, info = call.code(), call.details(), error_info(call)
         if info is not None:
             self._received_at = _clock.monotonic()
         was_sent = info is not None or not details.startswith(_NOT_CONNECTED)
@@ -253,7 +253,7 @@ def _expire(done: asyncio.Future[None], steps: int) -> None:
         complete(done)
 
 
-def _error_info(call: Any) -> Mapping[str, str] | None:
+def error_info(call: Any) -> Mapping[str, str] | None:
     details = dict(call.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
     info = error_details_pb2.ErrorInfo()
     with suppress(DecodeError):

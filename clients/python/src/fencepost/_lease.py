@@ -14,7 +14,7 @@ from . import _clock, _validate
 from ._errors import CallFailedError, FencepostError, LeaseLostError
 from ._events import EventQueue, LeaseEvents
 from ._limits import Duration, Limits
-from ._loss import DETACHED, FORKED, RELEASED, UNPICKLED, Loss, not_renewed, stalled
+from ._loss import DETACHED, FORKED, RELEASED, UNPICKLED, Loss, RenewalFailure, not_renewed
 from ._notice import Notice
 from ._promise import Promise
 from ._stalls import Stalls
@@ -34,7 +34,8 @@ class Grant:
         self.ttl = lease_ms / 1000
         self.limits = Limits()
         self.caller = 0  # the thread or task whose block has the lock, if there is one
-        self.failure = ""  # of the last attempt to renew
+        self.failure: RenewalFailure | None = None  # the last since `sent`
+        self.failing_since = math.inf  # the monotonic time of the first
         self.notices: dict[Notice, None] = {}  # those that have not been given yet
         self.stalls: Stalls | None = None  # set while it is renewed
         self._events: LeaseEvents | None = None
@@ -69,8 +70,7 @@ class Grant:
             if self.limits.until_maximum(now) <= 0:
                 self.end(self.limits.maximum_loss())
             elif self._until_expiry(now) <= 0:  # Another thread may have moved the maximum.
-                stall = self.stalled_for(now)
-                self.end(stalled(stall) if stall >= self.ttl / 3 else not_renewed(self.failure))
+                self.end(not_renewed(self.failure, self.stalled_for(now), self.ttl))
         if self._end_reason.is_done():
             return self._end_reason.get().error(self.fence.resource)
         return None
@@ -94,7 +94,8 @@ class Grant:
         if not self.loss() and sent.monotonic >= self.sent.monotonic:
             if self._events:
                 self._events.emit("renewed", self._until_expiry(_clock.now()))
-            self.ttl, self.sent, self.failure = lease_ms / 1000, sent, ""
+            self.ttl, self.sent = lease_ms / 1000, sent
+            self.failure, self.failing_since = None, math.inf
 
     def give_notices(self, remaining: float) -> float:
         """Gives the notices that are due, and returns the seconds until the next one."""
@@ -106,12 +107,16 @@ class Grant:
                 delay = min(delay, remaining - notice.seconds)
         return delay
 
-    def record_failure(self, message: str, code: int | None = None) -> None:
+    def record_failure(self, failure: RenewalFailure, began: _clock.Instant) -> None:
         """Records a failed attempt to renew."""
-        self.failure = message
+        left = self._until_expiry(_clock.now())
+        # It explains no loss if it comes after the deadline, or another thread has renewed since.
+        if left > 0 and began.monotonic >= self.sent.monotonic:
+            self.failure = failure
+            self.failing_since = min(self.failing_since, _clock.monotonic())
         if self._events:
-            error = CallFailedError(message, code, False)
-            self._events.emit("renewal_failed", self._until_expiry(_clock.now()), error)
+            error = CallFailedError(failure.message, failure.code, False)
+            self._events.emit("renewal_failed", left, error)
 
     def report_to(self, events: EventQueue, wait: float) -> None:
         """Emits "acquired", and from now on the other events of this lease."""

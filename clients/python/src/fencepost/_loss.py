@@ -24,14 +24,24 @@ FORKED = Loss("failed", "it belongs to the parent process")
 UNPICKLED = Loss("failed", "this is an unpickled copy, which is not renewed")
 
 
-def not_renewed(failure: str) -> Loss:
-    """Returns the loss at the deadline. `failure` is that of the last attempt, or empty."""
-    detail = failure and f": {failure}"
-    return Loss("not_renewed", f"no renewal was acknowledged in time{detail}")
+class RenewalFailure(NamedTuple):
+    message: str
+    code: int | None = None
+    is_unanswered: bool = False  # whether it timed out without a response
 
 
-def stalled(seconds: float) -> Loss:
-    return not_renewed(
-        f"this process was stalled for {seconds:.1f} s; it may have been paused or suspended, short"
+def not_renewed(failure: RenewalFailure | None, stall: float, ttl: float) -> Loss:
+    """Returns the loss at the deadline, after stalls of `stall` seconds in all."""
+    message = "no renewal was acknowledged in time"
+    if stall < ttl / 3:
+        return Loss("not_renewed", f"{message}: {failure.message}" if failure else message)
+    message += (
+        f": this process was stalled for {stall:.1f} s; it may have been paused or suspended, short"
         " of CPU time, collecting garbage, or in long calls that keep the GIL; use a longer TTL"
     )
+    if failure and failure.is_unanswered:
+        # A stall makes calls to healthy nodes time out, so advice about endpoints would mislead.
+        message += "; also, the last renewal timed out, because of the stall or an outage"
+    elif failure:
+        message += f"; also, the last renewal failed: {failure.message}"
+    return Loss("not_renewed", message)

@@ -2,7 +2,8 @@
 
 from . import _clock
 from ._lease import Grant
-from ._loss import REVOKED, SUPERSEDED, Loss
+from ._loss import REVOKED, SUPERSEDED, Loss, RenewalFailure
+from ._node import AttemptError
 from .v1 import issuer_pb2 as pb
 
 # The limit of a RenewRequest.
@@ -39,3 +40,12 @@ def apply_outcomes(grants: list[Grant], response: pb.RenewResponse, sent: _clock
             grant.extend(sent, outcome.renewed.lease_ms)
         else:
             grant.end(end_reason(outcome.ended))
+
+
+def apply_failure(
+    batch: list[Grant], error: AttemptError, message: str, began: _clock.Instant
+) -> None:
+    is_unanswered = error.timed_out and not error.is_from_node
+    failure = RenewalFailure(message, int(error.code.value[0]), is_unanswered)
+    for grant in batch:
+        grant.record_failure(failure, began)

@@ -9,9 +9,9 @@ from ._call import ATTEMPT_SECONDS, Calls
 from ._call_limit import Budget
 from ._errors import CallFailedError
 from ._lease import Grant
-from ._loss import Loss
+from ._loss import Loss, RenewalFailure
 from ._node import AttemptError, Code
-from ._renewal import BATCH_MAX, apply_outcomes, renew_request
+from ._renewal import BATCH_MAX, apply_failure, apply_outcomes, renew_request
 from ._stall_renewer import StallRenewer
 from ._stalls import Stalls
 from ._threads import log_error, warn
@@ -113,6 +113,7 @@ class Renewer:
 
     async def _send(self, batch: list[Grant]) -> None:
         """Retries until the cluster answers, or all leases of the batch have ended."""
+        began = _clock.now()
 
         def request() -> pb.RenewRequest:
             batch[:] = (grant for grant in batch if not grant.loss())
@@ -121,9 +122,9 @@ class Renewer:
             return renew_request(batch)
 
         def retry(error: AttemptError) -> bool:
-            failure = self._calls.explain(error)
-            for grant in batch:
-                grant.record_failure(failure, int(error.code.value[0]))
+            nonlocal began
+            apply_failure(batch, error, self._calls.explain(error), began)
+            began = _clock.now()
             return error.retryable or len(batch) == 1 or error.code is not Code.PERMISSION_DENIED
 
         try:
@@ -137,7 +138,7 @@ class Renewer:
             if error.code is None:
                 warn("%d leases cannot be renewed: %s", len(batch), error)
                 for grant in batch:
-                    grant.record_failure(str(error))
+                    grant.record_failure(RenewalFailure(str(error)), began)
             else:
                 # A permission that was withdrawn for one resource fails the whole call.
                 for half in filter(None, (batch[::2], batch[1::2])):

@@ -200,7 +200,8 @@ class Router:
         if not error.unavailable or error.is_from_node or self._is_in_memory:
             return str(error)
         parts = [str(error)]
-        parts += (f"DNS lookup of {name}: {problem}" for name, problem in self._dns_errors.items())
+        dns_errors = self._dns_errors.copy()  # The threads that renew after a stall call this too.
+        parts += (f"DNS lookup of {name}: {problem}" for name, problem in dns_errors.items())
         parts.append(
             "check that the cluster runs at the endpoints (FENCEPOST_ENDPOINTS): "
             + ",".join(self._addresses)

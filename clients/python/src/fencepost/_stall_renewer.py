@@ -9,8 +9,8 @@ A blocking call needs the GIL at most three times. So after long stalls, separat
 calls and apply the outcomes themselves. Each has its own channel, because gRPC keeps the mutex of a
 channel while it waits for the GIL.
 
-These threads report no failures. The ordinary renewals take over as soon as one of them has given
-up, or the loop's timer is on time again.
+The ordinary renewals take over as soon as one of these threads has given up, or the loop's timer is
+on time again. A lease can end before that, so the threads report their own failures.
 """
 
 from collections.abc import Callable
@@ -22,11 +22,13 @@ import grpc
 from . import _clock
 from ._call import Calls
 from ._channel import open_channel
+from ._connection import error_info
+from ._discovery import other_cluster
 from ._errors import FencepostError
 from ._fork import gate, never_finalized
 from ._lease import Grant
-from ._node import Node
-from ._renewal import BATCH_MAX, apply_outcomes, renew_request
+from ._node import AttemptError, Node
+from ._renewal import BATCH_MAX, apply_failure, apply_outcomes, renew_request
 from ._stalls import Stalls
 from ._threads import Signal, require_real_threads, spawn_without_waiting
 from .v1.issuer_pb2_grpc import IssuerStub
@@ -38,6 +40,8 @@ _THREADS = 2
 # How long a thread and its channel wait for another stall.
 _IDLE_SECONDS = 10.0
 _POLL_SECONDS = 0.1
+# How gRPC ends a call whose channel a fork has closed. That says nothing about the node.
+_CLOSED = "Channel closed!"
 
 
 class StallRenewer:
@@ -66,7 +70,7 @@ class StallRenewer:
         try:
             for node in nodes:
                 # A channel raises ValueError once a fork has closed it.
-                with suppress(grpc.RpcError, ValueError, MemoryError):
+                with suppress(ValueError, MemoryError):
                     if self._renew_at(node):
                         return
         finally:
@@ -87,15 +91,26 @@ class StallRenewer:
                 with gate.blocking_call(cancel=channel.close):
                     request, sent = renew_request(batch), _clock.now()
                     response = renew(request, timeout, node.metadata(), wait_for_ready=False)
-                is_own_cluster = response.header.cluster_id == self._calls.cluster.cluster_id
-                if not is_own_cluster or len(response.outcomes) != len(batch):
+                if response.header.cluster_id != self._calls.cluster.cluster_id:
+                    self._report(batch, other_cluster(node), sent)
+                    return False
+                if len(response.outcomes) != len(batch):
                     return False
                 apply_outcomes(batch, response, sent)
             return not batch
+        except grpc.RpcError as call:
+            if _CLOSED not in str(call.details()):
+                message = f"{node}: {call.code().name}: {call.details()}"
+                self._report(batch, AttemptError(message, call.code(), error_info(call)), sent)
+            return False
         finally:
             with gate.blocking_call():
                 channel.close()
             never_finalized.discard(channel)
+
+    def _report(self, batch: list[Grant], error: AttemptError, sent: _clock.Instant) -> None:
+        apply_failure(batch, error, self._calls.explain(error), sent)
+        self._calls.warn_if_lasting(error, min(grant.failing_since for grant in batch))
 
     def _next_batch(self) -> list[Grant]:
         while not (due := self._due()) and self._await_stall():

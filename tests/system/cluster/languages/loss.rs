@@ -123,6 +123,11 @@ fn names_a_stall(lost: &Value) -> bool {
     message.contains("this process was stalled for ")
 }
 
+fn names_a_failure(lost: &Value) -> bool {
+    let message = lost["message"].as_str().unwrap();
+    message.contains("; also, the last renewal failed: ")
+}
+
 async fn a_stopped_process_loses_its_lock_and_waits_again(
     fixture @ Fixture { driver, .. }: &Fixture,
 ) {
@@ -142,6 +147,7 @@ async fn a_stopped_process_loses_its_lock_and_waits_again(
     let lost = driver.release_lost("stopped").await;
     assert_eq!(lost["reason"], "not_renewed", "{lost}");
     assert!(names_a_stall(&lost), "{lost}");
+    assert!(!names_a_failure(&lost), "{lost}");
     assert_eq!(fixture.wait_for_token("stopped").await, successor);
     fixture.expect_claimed(&awaited).await;
 }

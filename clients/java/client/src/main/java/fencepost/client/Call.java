@@ -47,6 +47,9 @@ final class Call<Q, R> {
   /** Null if the call has failed before it could make the attempt. */
   Attempt<Q, R> lastAttempt;
 
+  /** When the last attempt began, even if it sent nothing. */
+  long attemptStartNanos;
+
   /** Null if the call uses the same node as the others. */
   Failover.Detour detour;
 

@@ -161,6 +161,7 @@ final class Calls {
     int credentialsVersion = router.channels.credentialsVersion();
     Node node = null;
     call.lastAttempt = null;
+    call.attemptStartNanos = System.nanoTime();
     members.noteUse();
     try {
       if (cluster.needsVerification(call.rpc)

@@ -238,7 +238,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
     var call = new Call<>(Rpc.RENEW, request, deadline);
     call.retry =
         failure -> {
-          renewalFailed(failure);
+          renewalFailed(failure, call.attemptStartNanos);
           return failure.isRetryable();
         };
     var reply = calls.run(call.urgent(Renewer.attemptMs(ttlMs)));
@@ -564,9 +564,12 @@ public final class Lease implements AutoCloseable, FencingTokens {
     }
   }
 
-  void renewalFailed(CallFailedException failure) {
+  void renewalFailed(CallFailedException failure, long startNanos) {
     synchronized (state) {
-      renewalFailure = failure;
+      // It explains no loss if it comes after the deadline, or a later renewal has succeeded.
+      if (validity.safeMs() > 0 && startNanos - validity.start().nanos() >= 0) {
+        renewalFailure = failure;
+      }
       emitRenewal(validity, failure);
     }
   }

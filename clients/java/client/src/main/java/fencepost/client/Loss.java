@@ -43,9 +43,12 @@ record Loss(Reason reason, String description) {
     if (stalled) {
       text.append(String.format(Locale.ROOT, STALL, stalledMs / 1_000.0));
     }
-    // A stall makes calls time out, and their advice about endpoints would mislead.
-    if (failure != null && (!stalled || failure.isFromNode())) {
-      text.append(stalled ? "; also, " : ": ").append(failure.getMessage());
+    if (failure != null && stalled && failure.isTimeout() && !failure.isFromNode()) {
+      // A stall makes calls to healthy nodes time out, so the advice about endpoints would mislead.
+      text.append("; also, the last renewal timed out, because of the stall or an outage");
+    } else if (failure != null) {
+      text.append(stalled ? "; also, the last renewal failed: " : ": ");
+      text.append(failure.getMessage());
     }
     return new Loss(Reason.NOT_RENEWED, text.toString());
   }

@@ -229,7 +229,7 @@ final class Renewer {
     var call = new Call<>(Rpc.RENEW, () -> request(batch), Deadline.after(ttls.getMax()));
     call.retry =
         failure -> {
-          batch.forEach(lease -> lease.renewalFailed(failure));
+          batch.forEach(lease -> lease.renewalFailed(failure, call.attemptStartNanos));
           return !isDeniedInPart(failure, batch);
         };
     try {

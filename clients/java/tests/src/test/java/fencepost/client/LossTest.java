@@ -145,7 +145,7 @@ class LossTest {
   }
 
   @Test
-  void lossAfterStallsBlamesThemInsteadOfTheEndpoints() throws Exception {
+  void lossAfterStallsNamesThemAndTheLastFailure() throws Exception {
     Lease lease = client.hold("r", HOUR);
     cluster.on(RenewRequest.class, request -> Status.UNAVAILABLE.asException());
     cluster.advanceMinutes(30);
@@ -156,7 +156,32 @@ class LossTest {
     assertEquals(Reason.NOT_RENEWED, loss.reason());
     String message = loss.getMessage();
     assertTrue(
-        message.matches(".*this process was stalled for 3\\d{3}\\.\\d s.*longer TTL"), message);
+        message.matches(".*this process was stalled for 3\\d{3}\\.\\d s.*longer TTL.*"), message);
+    assertTrue(message.matches(".*; also, the last renewal failed: .*UNAVAILABLE.*"), message);
+  }
+
+  @Test
+  void timeoutDuringStallBlamesNoNode() {
+    var timeout = new CallFailedException(Status.DEADLINE_EXCEEDED, "node-1 is late");
+    String message = Loss.notRenewed(timeout, 2_000, 3_000).description();
+    assertTrue(message.endsWith("timed out, because of the stall or an outage"), message);
+    assertFalse(message.contains("node-1"), message);
+    assertTrue(Loss.notRenewed(timeout, 0, 3_000).description().endsWith("node-1 is late"));
+  }
+
+  @Test
+  void lossNamesNoFailureBeforeTheLastRenewalOrAfterTheDeadline() throws Exception {
+    Lease lease = client.hold("r", HOUR);
+    var failure = new CallFailedException(Status.UNAVAILABLE, "node-1 is down");
+    long beforeRenewal = System.nanoTime();
+    lease.renewalFailed(failure, beforeRenewal);
+    cluster.advanceMinutes(30);
+    eventually(() -> lease.renewalFailure == null);
+    lease.renewalFailed(failure, beforeRenewal);
+    cluster.advanceMinutes(60);
+    lease.renewalFailed(failure, System.nanoTime());
+    String message = assertThrows(LeaseLostException.class, lease::check).getMessage();
+    assertFalse(message.contains("node-1"), message);
   }
 
   @Test
