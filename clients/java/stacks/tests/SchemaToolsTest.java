@@ -4,6 +4,7 @@ import static fencepost.stacks.tests.Database.token;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import com.zaxxer.hikari.HikariDataSource;
 import fencepost.guard.SpringGuard;
 import java.nio.file.Path;
 import java.sql.Connection;
@@ -39,17 +40,21 @@ class SchemaToolsTest {
   @CsvSource({
     "postgresql, SHOW idle_in_transaction_session_timeout, 30s",
     "mariadb&sessionVariables=idle_transaction_timeout=30, SELECT @@idle_transaction_timeout, 30",
-    "mysql&sessionVariables=wait_timeout=60, SELECT @@wait_timeout, 60"
+    "mysql&sessionVariables=wait_timeout=40, SELECT @@wait_timeout, 40"
   })
   void setUpLimitsTheIdleTime(String driver, String query, String limit, @TempDir Path project)
       throws Exception {
     Database database = Database.withoutMarks(driver);
-    String[] flyway = Readme.migration(database, project).toArray(String[]::new);
-    try (var context = Boot.start(database, List.of(JpaBeans.class), flyway)) {
+    var settings = new ArrayList<>(Readme.migration(database, project));
+    settings.add("spring.datasource.hikari.max-lifetime=30000");
+    try (var context =
+        Boot.start(database, List.of(JpaBeans.class), settings.toArray(String[]::new))) {
       var guard = new SpringGuard(context.getBean(PlatformTransactionManager.class));
       var jdbc = new JdbcTemplate(context.getBean(DataSource.class));
       assertEquals(
           limit, guard.fencedCall(token(1), () -> jdbc.queryForObject(query, String.class)));
+      // When the pool starts, it replaces a lifetime below its minimum with 30 minutes.
+      assertEquals(30_000, context.getBean(HikariDataSource.class).getMaxLifetime());
     }
   }
 
