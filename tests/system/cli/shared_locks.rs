@@ -54,11 +54,18 @@ async fn the_script_of_the_manual_refuses_a_stale_holder_of_each_side() {
         ),
         ("late cat", 0, ""),
         (
-            r#"fencepost hold "Bob's catalog" --exclusive -- sh fenced.sh"#,
+            r#"fencepost hold "Bob's catalog" --exclusive -- sh fenced.sh -f /dev/null"#,
             0,
             "",
         ),
         ("late cat", 3, stale),
+        ("sh fenced.sh late.sql", 2, "usage"),
+        ("sh fenced.sh <late.sql", 2, "usage"),
+        (
+            r#"echo "SELECT 6 * 7777" | fencepost hold other --shared -- sh fenced.sh -f -"#,
+            0,
+            "46662",
+        ),
         ("! sh fenced.sh -f late.sql", 0, "under fencepost hold"),
         ("FENCEPOST_SEQUENCERS=[] sh fenced.sh -f late.sql", 3, ""),
         (
