@@ -15,6 +15,7 @@ import signal
 import socket
 import struct
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
@@ -80,15 +81,21 @@ class Lease:
 
     def check(self) -> None:
         """Raises `LeaseLostError` if the lease has ended. It asks the child, so other greenlets run meanwhile."""
-        self._call("check", self.resource)
+        while True:
+            asked_at = time.monotonic()
+            remaining = self._call("check", self.resource)
+            assert isinstance(remaining, float)
+            # Another greenlet may have blocked this worker since the child answered.
+            if time.monotonic() - asked_at < remaining:
+                return
 
     def move_at_most(self, at_most: float | timedelta) -> None:
         """Moves the maximum of the hold to this many seconds from now. It raises `LeaseLostError` as `check` does."""
         self._call("move_at_most", self.resource, at_most)
 
-    def _call(self, method: str, *arguments: object) -> None:
+    def _call(self, method: str, *arguments: object) -> object:
         try:
-            self._child.call(method, self._key, *arguments).get()
+            return self._child.call(method, self._key, *arguments).get()
         except _NoChildError as error:
             raise fencepost.LeaseLostError(self.resource, str(error), cause="failed") from None
 
@@ -135,9 +142,12 @@ class _Child:
             self._results.popitem()[1].set_exception(_NoChildError(self.end_reason))
 
     def _send(self) -> None:
-        with suppress(OSError):  # `_receive` fails too.
-            while request := self._requests.get():
-                self._socket.sendall(request)
+        try:
+            with suppress(OSError):
+                while request := self._requests.get():
+                    self._socket.sendall(request)
+        finally:
+            self.disconnect(_ENDED)
 
     def _receive(self) -> None:
         try:
@@ -229,8 +239,11 @@ class _Holds:
             await asyncio.wait([acquisition])
             await held.arelease()
 
-    async def check(self, key: int, resource: str) -> None:
-        self._lease(key, resource).check()
+    async def check(self, key: int, resource: str) -> float:
+        """Returns the seconds for which this answer is valid."""
+        lease = self._lease(key, resource)
+        lease.check()
+        return lease.remaining()
 
     async def move_at_most(self, key: int, resource: str, at_most: float | timedelta) -> None:
         self._lease(key, resource).move_at_most(at_most)

@@ -233,6 +233,22 @@ def interrupted_check_does_not_answer_the_next_one(resource: str) -> None:
 
 
 @case
+def check_does_not_trust_an_answer_that_arrives_after_the_maximum(resource: str) -> None:
+    with pytest.MonkeyPatch.context() as patch, lost("maximum_hold"), hold(resource, at_most=2) as lease:
+        deliver = lease._child._deliver
+
+        def deliver_late(number: int, response: object) -> None:
+            if number != gevent_hold._HEARTBEAT:
+                patch.undo()
+                gevent.sleep(2)
+            deliver(number, response)
+
+        patch.setattr(lease._child, "_deliver", deliver_late)
+        lease.check()
+        pytest.fail("the check has passed without the lock")
+
+
+@case
 def holder_that_is_killed_in_a_check_releases_its_lock(resource: str) -> None:
     checks: list[int] = []
 
