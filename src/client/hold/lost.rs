@@ -109,6 +109,7 @@ fn is_timeout(error: &Error) -> bool {
     match error.last_cause() {
         Some(Cause::NoAnswer { .. }) => true,
         Some(Cause::ConnectionBroken { detail, .. }) => detail.ends_with(SILENT),
+        Some(Cause::Unreachable { detail, .. }) => detail.contains("timed out"),
         Some(_) => false,
         None => error.may_retry(),
     }

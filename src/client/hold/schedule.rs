@@ -539,9 +539,14 @@ mod tests {
             address: "node:1".parse().unwrap(),
             waited: Duration::from_secs(1),
         };
+        let slow_connect = Cause::Unreachable {
+            address: "node:1".parse().unwrap(),
+            detail: std::io::ErrorKind::TimedOut.to_string(),
+        };
         for (failed_at, cause, ending) in [
             (11_000, refused(), "node:1 cannot be reached: refused"),
             (11_000, timeout, "because of the stall or an outage"),
+            (11_000, slow_connect, "because of the stall or an outage"),
             (40_000, refused(), "outlasts such a stall"),
         ] {
             let mut schedule = Schedule::default();
