@@ -137,6 +137,18 @@ async fn mistakes_are_named() {
     expect(path, &["other.pem"], 3, &expired).await;
     write(&|params| params.subject_alt_names.clear());
     expect(path, &["other.pem"], 3, &["no subject alternative names"]).await;
+    // A workload's certificate is also for servers, but only an address makes it look like a node's.
+    let id = rcgen::SanType::URI("spiffe://example.org/billing".try_into().unwrap());
+    write(&|params| params.subject_alt_names = vec![id.clone()]);
+    expect(path, &["other.pem"], 0, &["accepted    as a caller"]).await;
+    write(&|params| params.subject_alt_names[0] = id.clone());
+    expect(
+        path,
+        &["other.pem"],
+        3,
+        &["never give that name to a caller"],
+    )
+    .await;
 
     for (args, why) in [
         (["show", "ca-key.pem"], "contains no certificate"),

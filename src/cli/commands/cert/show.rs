@@ -176,7 +176,10 @@ fn kind(certificate: &X509Certificate<'_>, args: &Args) -> &'static str {
 }
 
 fn is_for_node(certificate: &X509Certificate<'_>, args: &Args) -> bool {
-    alternative_names(certificate).contains(&args.peer_name) || uses(certificate).0
+    let names = alternative_names(certificate);
+    // SPIFFE marks the certificates of all workloads for servers too.
+    let is_for_workload = matches!(&names[..], [name] if name.starts_with("spiffe://"));
+    names.contains(&args.peer_name) || (uses(certificate).0 && !is_for_workload)
 }
 
 /// Whether the certificate is for servers, and whether it is for clients.
@@ -292,7 +295,10 @@ fn show_acceptance(
     let verify_as_node =
         |usage| verify_despite_expiry(chain, authorities, usage, at).map_err(explain);
     let by_nodes = match names.contains(&args.peer_name) {
-        false => Err(format!("it lacks the name {}", args.peer_name)),
+        false => Err(format!(
+            "it lacks the name {}; never give that name to a caller",
+            args.peer_name
+        )),
         true => verify_as_node(KeyUsage::server_auth())
             .and_then(|()| verify_as_node(KeyUsage::client_auth())),
     };
