@@ -40,11 +40,8 @@ impl Sources {
 /// No warning shows a value, because it may be a secret.
 fn warning(variable: &str, value: &str) -> Option<String> {
     let name = variable.strip_prefix(VARIABLE_PREFIX)?;
-    if name == "ISSUER" && value.starts_with(['"', '\'']) {
-        return Some(format!(
-            "{variable} has quotes, which become part of the name; remove them unless the cluster \
-             has already formed, because its issuer can never change"
-        ));
+    if let Some((syntax, remedy)) = stray_syntax(value).zip(remedy_for_stray_syntax(name)) {
+        return Some(format!("{variable} has {syntax} in its value; {remedy}"));
     }
     let is_for_tests = name.starts_with("TEST_") || name == "BINARY";
     if node_variables().any(|known| known == name)
@@ -61,6 +58,33 @@ fn warning(variable: &str, value: &str) -> Option<String> {
     Some(format!(
         "{variable} is not a setting, so the node ignores it{suggestion}"
     ))
+}
+
+/// Finds what some readers of an environment file leave in a value.
+fn stray_syntax(value: &str) -> Option<&'static str> {
+    if value.starts_with(['"', '\'']) {
+        Some("quotes")
+    } else if value.contains(" #") {
+        Some("a comment")
+    } else if value.trim() != value {
+        Some("a stray space or line ending")
+    } else {
+        None
+    }
+}
+
+/// Covers the settings from which the node would silently create something with a wrong name.
+fn remedy_for_stray_syntax(name: &str) -> Option<&'static str> {
+    match name {
+        "ISSUER" => Some(
+            "correct it unless the cluster has already formed, because its issuer can never change",
+        ),
+        "DATA_DIR" => {
+            Some("correct it, but first stop the node and move any data that it has stored there")
+        }
+        "AUDIT_LOG" => Some("correct it, because the node takes the path literally"),
+        _ => None,
+    }
 }
 
 /// Returns the names without the prefix, which would make all of them look alike.
@@ -134,9 +158,18 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_in_quotes_causes_a_warning() {
-        for quoted in ["ISSUER=\"prod\"", "ISSUER='prod'"] {
-            assert!(warnings(quoted).contains("has quotes"), "{quoted}");
+    fn stray_syntax_in_a_name_or_a_path_causes_a_warning() {
+        for name in ["ISSUER", "DATA_DIR", "AUDIT_LOG"] {
+            for (value, expected) in [
+                ("\"prod\"", "has quotes"),
+                ("'prod'", "has quotes"),
+                ("prod # ours", "has a comment"),
+                ("prod\r", "line ending"),
+            ] {
+                let warning = warnings(&format!("{name}={value}"));
+                assert!(warning.contains(expected), "{name}={value}");
+            }
+            assert_eq!(warnings(&format!("{name}=team's node#1")), "");
         }
     }
 }
