@@ -109,7 +109,7 @@ fn issue(dir: &Path, id: &str, layout: [&str; 3]) {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// Writes the access rule of the page, with these IDs in the place of its own.
+/// Writes the documented access rule, and replaces its ID with `ids`.
 fn allow(dir: &Path, ids: &[&str]) {
     let rule = blocks_in(PAGE, "toml workload.toml")[0]
         .replace(ID, &ids.join("\", \""))
