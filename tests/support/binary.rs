@@ -95,8 +95,12 @@ pub fn shell(program: &str) -> Command {
 
 /// Runs one test of the current test binary in a new process. The caller sets a variable by which that test knows that
 /// it is the child.
+///
+/// The harness prints only `running 1 test` before the test, and nothing during it. With more threads, it would report
+/// on standard output that the test has run for 60 s.
 pub fn rerun_test(name: &str) -> Command {
     let mut command = clean_command(env::current_exe().unwrap());
     command.args(["--exact", name, "--include-ignored", "--nocapture"]);
+    command.args(["--quiet", "--test-threads", "1"]);
     command
 }

@@ -108,7 +108,7 @@ impl Language {
             clean_command(path)
         } else {
             let mut command = rerun_test("languages::rust::basics");
-            command.args(["--quiet", "--"]).env(BE_DRIVER, "1");
+            command.arg("--").env(BE_DRIVER, "1");
             command
         };
         command

@@ -21,7 +21,7 @@ const BE_STACK: &str = "FENCEPOST_TEST_BE_STACK";
 
 pub(super) fn command() -> Command {
     let mut command = rerun_test("stacks::shared_locks::pauses_in_postgres");
-    command.arg("--quiet").env(BE_STACK, "1");
+    command.env(BE_STACK, "1");
     command
 }
 
