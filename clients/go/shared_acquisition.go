@@ -69,7 +69,7 @@ func (s *sharedRequest) obtainInQueue(ctx context.Context, lease *Lease) error {
 	if s.waitLeft() > 0 {
 		s.warnIfNested(lease.resource)
 	}
-	return s.obtain(ctx, lease, s.waitLeft())
+	return s.explainDenial(s.obtain(ctx, lease, s.waitLeft()), "hold")
 }
 
 // obtainSlot is [hold.obtain] for a random slot, which becomes the resource of the lease.
@@ -79,7 +79,7 @@ func (s *sharedRequest) obtainSlot(ctx context.Context, lease *Lease) error {
 	lease.resource = sharedSlot(s.name, rand.IntN(sharedSlots))
 	for tries := 1; tries <= arrivalTries; tries++ {
 		if refusal = s.obtainBy(ctx, lease, 0, deadlineIn(s.waitLeft()+s.callTimeout())); !errors.Is(refusal, ErrNotAcquired) {
-			return refusal
+			return s.explainDenial(refusal, "hold")
 		}
 		if tries == arrivalTries {
 			free = slices.DeleteFunc(free, func(slot string) bool { return slot == lease.resource })
@@ -122,7 +122,7 @@ func (s *sharedRequest) readEarlier(ctx context.Context, lease *Lease, retryEnd 
 
 func (s *sharedRequest) listSlots(ctx context.Context, retryEnd time.Time) (*listing, error) {
 	found, err := s.list(ctx, s.name+sharedInfix, sharedSlots, retryEnd) // A larger page would weigh more in a node's limits.
-	return found, s.explainDenial(err)
+	return found, s.explainDenial(err, "read")
 }
 
 func (s *sharedRequest) inspectExclusive(ctx context.Context, retryEnd time.Time) (*listing, error) {
@@ -131,17 +131,17 @@ func (s *sharedRequest) inspectExclusive(ctx context.Context, retryEnd time.Time
 		return conn.Inspect(ctx, request)
 	})
 	if err != nil {
-		return nil, s.explainDenial(err)
+		return nil, s.explainDenial(err, "read")
 	}
 	found := newListing(result.GetHeader())
 	found.grants[request.Resource] = result.(*pb.InspectResponse).Grant
 	return found, nil
 }
 
-// explainDenial adds the missing access rule to the error of a read.
-func (s *sharedRequest) explainDenial(err error) error {
+// explainDenial adds the missing access rule. The node suggests only the resource of one call, such as a random slot.
+func (s *sharedRequest) explainDenial(err error, right string) error {
 	if failure, ok := err.(*CallError); ok && failure.status.Code() == codes.PermissionDenied {
-		advice := fmt.Sprintf("; a shared lock must read its other side, so add read = [%q] to the caller's access rules", s.name+"/")
+		advice := fmt.Sprintf("; a shared lock needs %s = [%q] in the caller's access rules", right, s.name+"/")
 		failure.status = status.Convert(annotate("", failure, advice))
 	}
 	return err

@@ -155,7 +155,7 @@ export class SharedLock {
   /** Returns the refusal if another holder has the resource. After any other error, it may still be granted. */
   async #take(resource: string, waitMs: number, settings?: RequestSettings): Promise<Grant | NotAcquiredError> {
     try {
-      return await this.hold.acquire(resource, waitMs, this.signal, settings);
+      return await this.#explainDenial("hold", this.hold.acquire(resource, waitMs, this.signal, settings));
     } catch (error) {
       if (!(error instanceof NotAcquiredError) || this.signal.aborted) throw error;
       void this.hold.release(resource);
@@ -165,23 +165,25 @@ export class SharedLock {
   }
 
   async #readExclusive(signal: AbortSignal): Promise<Listing> {
-    const { grant, header } = await this.#explainDenial(this.#reader.inspect({ resource: this.#exclusive }, signal));
+    const read = this.#reader.inspect({ resource: this.#exclusive }, signal);
+    const { grant, header } = await this.#explainDenial("read", read);
     return { grants: grant ? [grant] : [], header };
   }
 
   async #readSlots(signal: AbortSignal): Promise<Listing> {
-    const { grants, header } = await this.#explainDenial(this.#reader.list(this.#slotPrefix, signal));
+    const { grants, header } = await this.#explainDenial("read", this.#reader.list(this.#slotPrefix, signal));
     return { grants: grants.filter(({ resource }) => SLOTS.has(resource.slice(this.#slotPrefix.length))), header };
   }
 
-  async #explainDenial<T>(read: Promise<T>): Promise<T> {
+  /** Adds the missing access rule. The node suggests only the resource of one call, such as a random slot. */
+  async #explainDenial<T>(right: "hold" | "read", call: Promise<T>): Promise<T> {
     try {
-      return await read;
+      return await call;
     } catch (error) {
       if (!(error instanceof StatusError) || error.code !== status.PERMISSION_DENIED || this.signal.aborted)
         throw error;
-      const advice = `a shared lock must read its other side, so add read = ${JSON.stringify([`${this.name}/`])}`;
-      throw new StatusError(`${error.message}; ${advice} to the rights of this client`, error.code, error.info);
+      const advice = `a shared lock needs ${right} = ${JSON.stringify([`${this.name}/`])}`;
+      throw new StatusError(`${error.message}; ${advice} in the rights of this client`, error.code, error.info);
     }
   }
 

@@ -99,20 +99,25 @@ class _SideHolding(Holding):
         if self._remaining_wait():  # Otherwise, the end of the hold waits for the release.
             self._parts.clear()
 
+    async def _queue_for(self, services: Services, resource: str, wait: float) -> Grant:
+        with self._naming_the_rule("hold"):
+            return await self._take(services, resource, wait)
+
     async def _list_slots(self, calls: Calls, budget: Callable[[], Budget]) -> Listing:
-        with self._naming_the_rule():
+        with self._naming_the_rule("read"):
             grants, header = await list_grants(calls, self._lock.slot_prefix, budget)
         slots = set(self._lock.slots)
         return Listing([grant for grant in grants if grant.resource in slots], header)
 
     @contextmanager
-    def _naming_the_rule(self) -> Iterator[None]:
+    def _naming_the_rule(self, right: str) -> Iterator[None]:
+        """The node suggests only the resource of one call, such as a random slot."""
         try:
             yield
         except CallFailedError as error:
             if error.code != Code.PERMISSION_DENIED.value[0]:
                 raise
-            advice = f'a shared lock needs read = ["{self._lock.prefix}"] in the caller\'s rules'
+            advice = f'a shared lock needs {right} = ["{self._lock.prefix}"] in the caller\'s rules'
             raise CallFailedError(f"{error}; {advice}", error.code) from None
 
 
@@ -133,25 +138,26 @@ class SharedHolding(_SideHolding):
                 break
         if not (wait := self._remaining_wait()):
             raise refusal
-        return await self._take(services, secrets.choice(free or slots), wait)
+        return await self._queue_for(services, secrets.choice(free or slots), wait)
 
     async def _try(self, services: Services, slot: str) -> Grant:
         terms = self.terms
         part = Acquisition(services, slot, terms.holder, terms.ttl, 0, terms.limits)
         # Like a waiting request, it outlasts an outage until the wait ends.
         part.budget = Budget(self._remaining_wait() + part.timeout)
-        return self._keep(await self._acquire(part))
+        with self._naming_the_rule("hold"):
+            return self._keep(await self._acquire(part))
 
     async def _read_other_side(self, calls: Calls, budget: Callable[[], Budget]) -> Listing:
         request = InspectRequest(resource=self._lock.exclusive)
-        with self._naming_the_rule():
+        with self._naming_the_rule("read"):
             state, _ = await calls.call(lambda: request, budget())
         return Listing([state.grant] if state.HasField("grant") else [], state.header)
 
 
 class ExclusiveHolding(_SideHolding):
     async def _take_own_side(self, services: Services) -> Grant:
-        return await self._take(services, self._lock.exclusive, self._remaining_wait())
+        return await self._queue_for(services, self._lock.exclusive, self._remaining_wait())
 
     async def _read_other_side(self, calls: Calls, budget: Callable[[], Budget]) -> Listing:
         return await self._list_slots(calls, budget)

@@ -145,7 +145,8 @@ impl SideRequest {
         let hold = self.client().hold(&slot).ttl(self.hold.lease());
         // The call outlasts an outage for as long as a waiting one would.
         let hold = hold.timeout(timeout.saturating_add(self.remaining()));
-        let mut lock = hold.acquire(&self.holder).await?;
+        let result = hold.acquire(&self.holder).await;
+        let mut lock = result.map_err(|error| self.explain_denied_hold(error))?;
         lock.client.set_timeout(timeout);
         Ok(lock)
     }
@@ -155,15 +156,25 @@ impl SideRequest {
         let hold = hold.wait(self.remaining());
         let result = hold.acquire(&self.holder).await;
         hold.warn_if_nested(&result, || hold.is_held_here(&self.holder));
-        result
+        result.map_err(|error| self.explain_denied_hold(error))
+    }
+
+    fn explain_denied_hold(&self, error: HoldError) -> HoldError {
+        match error {
+            HoldError::Failed(error) => self.explain_denial(error, "hold").into(),
+            refusal => refusal,
+        }
+    }
+
+    /// Adds the missing access rule. The node suggests only the resource of one call, such as a random slot.
+    fn explain_denial(&self, error: Error, right: &str) -> Error {
+        let prefix = self.names.prefix();
+        error.with_permission_hint(&format!("a shared lock needs `{right} = [\"{prefix}\"]`"))
     }
 
     /// Returns the grants of `side`, and the position from which a watch reports their ends.
     pub(super) async fn read(&self, side: Side) -> Result<(Vec<LiveGrant>, Cursor), Error> {
-        let explain = |error: Error| {
-            let prefix = self.names.prefix();
-            error.with_permission_hint(&format!("a shared lock needs `read = [\"{prefix}\"]`"))
-        };
+        let explain = |error| self.explain_denial(error, "read");
         match side {
             Side::Shared => {
                 let prefix = self.names.slots_prefix();

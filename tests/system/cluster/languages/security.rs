@@ -15,7 +15,7 @@ use super::{
     language::{Language, reserve_core, start_warm},
     owners::an_owner_recovers_its_lock,
     settings::use_unusual_settings,
-    shared::a_worker_needs_the_right_to_read,
+    shared::{a_denied_hold_names_the_prefix, a_worker_needs_the_right_to_read},
 };
 
 pub(super) async fn tls_and_access(language: Language) {
@@ -49,6 +49,7 @@ pub(super) async fn tls_and_access(language: Language) {
     acts_as(&nightly, "nightly").await;
     only_its_caller_uses_a_ticket(&billing, &nightly).await;
     a_worker_needs_the_right_to_read(&nightly, &billing, "billing/catalog").await;
+    a_denied_hold_names_the_prefix(&nightly, "billing/archive").await;
     let error = distrustful
         .expect_error("nightly/untrusted", "failed")
         .await;

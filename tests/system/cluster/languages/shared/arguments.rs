@@ -1,7 +1,7 @@
 //! Mistakes of the application, and the errors that explain them.
 
 use fencepost_testing::stream_proxy::StreamProxy;
-use serde_json::json;
+use serde_json::{Value, json};
 use tonic::Code;
 
 use super::caller::{Caller, SIDES, Side, assert_mentions};
@@ -74,15 +74,32 @@ pub(in crate::languages) async fn a_worker_needs_the_right_to_read(
 ) {
     let fields = json!({"resource": name, "ttl_ms": LONG.as_millis(), "wait_ms": LONG.as_millis()});
     worker.send_with("hold_shared", name, fields.clone());
-    expect_missing_right(worker, name, name).await;
+    expect_missing_right(worker, name, name, "read").await;
     // It would wait for a grant that the worker has left behind.
     maintainer.send_with("hold_exclusive", name, fields);
     maintainer.expect(name, "held_all").await;
     maintainer.release_held(name).await;
 }
 
-pub(super) async fn expect_missing_right(driver: &Driver, id: &str, name: &str) {
+/// The driver may hold no resource of the lock `name`. The node's own advice, a rule for one slot, would not help.
+pub(in crate::languages) async fn a_denied_hold_names_the_prefix(driver: &Driver, name: &str) {
+    for command in ["hold_shared", "hold_exclusive"] {
+        let fields =
+            json!({"resource": name, "ttl_ms": LONG.as_millis(), "wait_ms": LONG.as_millis()});
+        driver.send_with(command, command, fields);
+        let error = expect_missing_right(driver, command, name, "hold").await;
+        assert_eq!(error["effect"], false, "{error}");
+    }
+}
+
+pub(super) async fn expect_missing_right(
+    driver: &Driver,
+    id: &str,
+    name: &str,
+    right: &str,
+) -> Value {
     let error = driver.expect_failure(id, false).await;
     assert_eq!(error["code"], Code::PermissionDenied as i32, "{error}");
-    assert_mentions(&error, &format!("read = [\"{name}/\"]"));
+    assert_mentions(&error, &format!("{right} = [\"{name}/\"]"));
+    error
 }

@@ -13,7 +13,9 @@ mod watches;
 use futures_util::future::join_all;
 
 pub(super) use self::{
-    arguments::{a_holder_cannot_detach, a_worker_needs_the_right_to_read},
+    arguments::{
+        a_denied_hold_names_the_prefix, a_holder_cannot_detach, a_worker_needs_the_right_to_read,
+    },
     caller::{Caller, SIDES, Side},
     marks::a_guard_refuses_only_stale_holders,
     reads::{a_grant_just_after_is_ignored, a_grant_just_before_is_seen},

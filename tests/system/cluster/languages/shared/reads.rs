@@ -151,7 +151,7 @@ pub(super) async fn a_denied_read_leaves_no_grant(
             calls.wait_for(1, "Watch", &caller.prefix()).await;
             calls.inject(method, &target, denied);
         }
-        expect_missing_right(&fixture.driver, &caller.id, &caller.name).await;
+        expect_missing_right(&fixture.driver, &caller.id, &caller.name, "read").await;
         caller.wait_until_side_is_free().await;
     }
 }

@@ -97,7 +97,7 @@ final class SharedLockAcquisition {
     for (int tries = 1; tries <= SLOT_TRIES && !free.isEmpty(); tries++) {
       String slot = anyOf(free);
       try {
-        return new Acquisition(hold, slot, noWait, waitEnd.remainingMs()).run();
+        return take(new Acquisition(hold, slot, noWait, waitEnd.remainingMs()));
       } catch (NotAcquiredException held) {
         refusal = held;
         free.remove(slot);
@@ -120,7 +120,15 @@ final class SharedLockAcquisition {
 
   private Lease waitFor(String resource) throws NotAcquiredException, InterruptedException {
     HoldOptions rest = options.withWait(Duration.ofMillis(waitEnd.remainingMs()));
-    return new Acquisition(hold, resource, rest).run();
+    return take(new Acquisition(hold, resource, rest));
+  }
+
+  private Lease take(Acquisition acquisition) throws NotAcquiredException, InterruptedException {
+    try {
+      return acquisition.run();
+    } catch (CallFailedException e) {
+      throw explainDenial(e, "hold");
+    }
   }
 
   /** Returns when the holder of the lease may work. */
@@ -172,8 +180,13 @@ final class SharedLockAcquisition {
     try {
       return hold.calls.run(call).response();
     } catch (CallFailedException e) {
-      String advice = "; a shared lock needs the rule read = [\"" + names.prefix() + "\"]";
-      throw e.code() == Status.Code.PERMISSION_DENIED ? e.withAdvice(advice) : e;
+      throw explainDenial(e, "read");
     }
+  }
+
+  /** Adds the missing rule. The node suggests only one call's resource, such as a random slot. */
+  private CallFailedException explainDenial(CallFailedException e, String right) {
+    String advice = "; a shared lock needs the rule " + right + " = [\"" + names.prefix() + "\"]";
+    return e.code() == Status.Code.PERMISSION_DENIED ? e.withAdvice(advice) : e;
   }
 }
