@@ -5,7 +5,7 @@ mod shared_lock;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fencepost::{CallerIdentity, Client, Error, LiveGrant, Waiter};
+use fencepost::{CallerIdentity, Client, Error, LiveGrant, SharedLockNames, Waiter};
 use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 use shared_lock::{SharedLock, SharedLockJson};
@@ -87,6 +87,9 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         let holders = find_slot_holders(&caller, name).await;
         details.extend(semaphore_note(name, &holders));
     }
+    if lock.grant.is_none() {
+        details.extend(unreadable_note(identity.as_ref(), name));
+    }
     caller.print(&format!("{summary}\n\n{details}"), &json)
 }
 
@@ -110,6 +113,16 @@ async fn find_shared_lock(
             None
         }
     }
+}
+
+/// Says that "free" does not cover a shared lock, if the caller may not read that.
+fn unreadable_note(identity: Option<&CallerIdentity>, name: &ResourceName) -> Option<String> {
+    let prefix = SharedLockNames::new(name).ok()?.prefix();
+    (!may_read(identity, &prefix)).then(|| {
+        format!(
+            "To see whether a shared lock of this name is in use, you need `read = [\"{prefix}\"]`."
+        )
+    })
 }
 
 /// Describes the semaphore `name` if it has holders. The resource with this name is free even if all slots are held.
