@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::{
@@ -123,5 +125,54 @@ async fn hold_reports_how_long_the_resource_may_stay_locked() {
     let run = hold(&node, "1s").await;
     assert_eq!(run.code, Some(122), "{}", run.stderr);
     assert_eq!(run.stdout, "");
+    run.assert_reports("is locked for 1s");
+}
+
+/// Runs `fencepost hold catalog` with a short timeout.
+async fn hold_shared_lock(node: &FakeNode, options: &[&str]) -> crate::Run {
+    let place = ["--endpoints", &node.address, "--timeout", SHORT_TIMEOUT];
+    let command = ["--", "echo", "the job ran"];
+    let run = fencepost(&[&["hold", "catalog"], &place[..], options, &command].concat()).await;
+    assert_eq!(run.code, Some(122), "{}", run.stderr);
+    assert_eq!(run.stdout, "");
+    run
+}
+
+#[tokio::test]
+async fn a_failed_hold_of_a_shared_lock_outlasts_an_outage_to_release_its_grant() {
+    // Longer than a program that ends waits for its releases.
+    const OUTAGE: Duration = Duration::from_secs(5);
+    let check = async |options: &[&str], failing: &'static str, cleanup: &'static str| {
+        let (start, is_answered) = (OnceLock::new(), Arc::new(AtomicBool::new(false)));
+        let flag = Arc::clone(&is_answered);
+        let node = FakeNode::start(move |call, _| {
+            if call == cleanup && start.get_or_init(Instant::now).elapsed() > OUTAGE {
+                flag.store(true, Ordering::SeqCst);
+            } else if call == cleanup || call == failing {
+                return unknown_outcome();
+            }
+            Action::Answer
+        })
+        .await;
+        let run = hold_shared_lock(&node, options).await;
+        run.assert_reports("trying to release it for up to 10m");
+        assert!(is_answered.load(Ordering::SeqCst), "{}", run.stderr);
+    };
+    tokio::join!(
+        check(&["--exclusive", "--at-least", "10m"], "acquire", "withdraw"),
+        check(&["--exclusive", "--at-least", "10m"], "list", "release"),
+        check(&["--shared", "--ttl", "10m"], "inspect", "release"),
+    );
+}
+
+#[tokio::test]
+async fn a_failed_hold_of_a_shared_lock_gives_up_its_release_with_the_lease() {
+    let node = FakeNode::start(|call, _| match call {
+        "acquire" | "withdraw" => unknown_outcome(),
+        _ => Action::Answer,
+    })
+    .await;
+    let run = hold_shared_lock(&node, &["--exclusive", "--ttl", "1s"]).await;
+    run.assert_reports("trying to release it for up to 1s");
     run.assert_reports("is locked for 1s");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fencepost::{Client, ErrorKind, HeldBy, HoldError, ResumeError, TicketRefusedReason};
+use fencepost::{Client, HeldBy, HoldError, ResumeError, TicketRefusedReason};
 use fencepost_core::{
     grant::LeftHow,
     resource::{Holder, ResourceName},
@@ -67,12 +67,10 @@ pub(super) async fn acquire(
         }
         Err(ended @ HoldError::Ended { .. }) => Failure::new(NOT_HELD, ended).hint(DID_NOT_RUN),
         Err(HoldError::Failed(error)) => {
-            if args.side().is_some() && *error.kind() == ErrorKind::Denied {
-                // The read of the other side follows the grant, which would block that side for its TTL.
-                caller.finish(Duration::MAX).await;
-            } else {
-                caller.withdraw_interrupted().await;
+            if args.side().is_some() {
+                shared_lock::wait_for_release(args, &caller.client, &error).await;
             }
+            caller.withdraw_interrupted().await;
             let next = NextStep::repeat(format!(
                 "{DID_NOT_RUN} If the request takes effect after all, the resource is locked for {}. Then try again:",
                 duration::human(args.lease().as_duration())

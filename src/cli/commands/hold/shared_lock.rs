@@ -1,15 +1,21 @@
 //! `--shared` and `--exclusive`: checks the other options, and acquires one side of a shared lock.
 
-use fencepost::{Client, HoldError, SharedLockNames};
+use std::time::Duration;
+
+use fencepost::{Client, Error, HoldError, SharedLockNames};
 use fencepost_core::resource::ResourceName;
 
-use super::Args;
 use super::locks::{self, Locks};
+use super::{Args, print_notice};
 use crate::output::exit::{Failure, HOLD_FAILED};
 use crate::session::shared_lock::Side;
+use crate::text::duration;
 
 /// Linux starts no program with a longer variable (`MAX_ARG_STRLEN`).
 const VARIABLE_BYTES_MAX: usize = 128 << 10;
+
+/// How often a failed hold checks whether its release has ended. The check makes no call.
+const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Refuses the arguments that a shared lock cannot honor. The conflicts of clap would give no reason.
 pub(super) fn check(args: &Args) -> Result<(), Failure> {
@@ -73,4 +79,26 @@ pub(super) async fn acquire(
             Ok(Locks::Exclusive(lock, sequencers))
         }
     }
+}
+
+/// Waits until the client has released what a hold that failed with `error` may have acquired, for at most its lease.
+///
+/// Such a grant would block the other side, and could make the next run skip its command. A plain `hold` takes it over
+/// instead, which a shared lock does not allow.
+pub(super) async fn wait_for_release(args: &Args, client: &Client, error: &Error) {
+    if client.unreleased().is_empty() {
+        return;
+    }
+    let limit = args.lease().as_duration();
+    print_notice(&format!(
+        "the lock may have been granted; trying to release it for up to {} ({error})",
+        duration::human(limit)
+    ));
+    let released = async {
+        while !client.unreleased().is_empty() {
+            tokio::time::sleep(RELEASE_CHECK_INTERVAL).await;
+        }
+    };
+    // The caller reports what is left.
+    let _ = tokio::time::timeout(limit, released).await;
 }
