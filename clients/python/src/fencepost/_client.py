@@ -228,8 +228,9 @@ class Client:
     ) -> ExclusiveHold:
         """The other side of `hold_shared`: the block runs alone, and gets an `ExclusiveLease`.
 
-        It waits for the earlier holders of both sides, and later callers wait for it. A database
-        refuses the earlier holders once this one has committed a fenced transaction there.
+        It waits for the earlier holders of both sides, and for shared callers that arrive while it
+        queues behind another exclusive one. Later callers wait for it. A database refuses the
+        earlier holders once this one has committed a fenced transaction there.
         """
         wait = _validate.seconds("wait", wait, 0)
         limits = Limits.parse(at_least, at_most, timeout)

@@ -68,7 +68,7 @@ With --slots N, the resource is a semaphore, and up to N commands run at once. E
 as RESOURCE/slots/0. Its token protects against earlier holders of that slot, but not against the other slots.
 
 With --shared or --exclusive, the resource is a shared lock: up to 256 commands with --shared run together, and \
-one with --exclusive runs alone. An exclusive command that waits keeps later shared ones out, so give both \
+one with --exclusive runs alone. The first exclusive command that waits keeps later shared ones out, so give both \
 sides a --wait. Unlike in flock, a hold without these options takes another lock, which excludes neither side.
 
 A shared command gets the usual variables for a slot, such as RESOURCE/shared/7. An exclusive command gets only \

@@ -47,9 +47,9 @@ impl Client {
         HoldShared(self.hold(name))
     }
 
-    /// Holds the shared lock `name` alone, once its earlier holders have ended. Later callers wait for this one. The
-    /// rules and errors of [`hold_shared`](Self::hold_shared) apply. A wait that ends behind another exclusive caller
-    /// is [`HoldError::LeftQueue`].
+    /// Holds the shared lock `name` alone, once its earlier holders have ended. Later callers wait for this one,
+    /// except for shared callers that arrive while it queues behind another exclusive caller. A wait that ends in that
+    /// queue is [`HoldError::LeftQueue`]. The rules and errors of [`hold_shared`](Self::hold_shared) apply.
     ///
     /// ```no_run
     /// # use std::time::Duration;

@@ -309,7 +309,7 @@ public final class FencepostClient implements AutoCloseable {
   /**
    * Acquires the exclusive side of a shared lock, whose holder works alone. It waits for the
    * earlier {@linkplain #holdShared(String, HoldOptions) shared holders}, and later ones wait for
-   * it. A shared hold cannot be upgraded: close it first.
+   * it once it is the first exclusive caller. A shared hold cannot be upgraded: close it first.
    *
    * <p>A database admits a stale shared holder until this one has committed a fenced transaction.
    * So commit one before you start a tool that does not use the guard.
