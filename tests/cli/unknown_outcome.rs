@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::{
     binary,
-    fake::{Action, FakeNode},
+    fake::{Action, FakeNode, grant},
 };
 
 use crate::{SHORT_TIMEOUT, binary, fencepost, finish};
@@ -129,20 +129,20 @@ async fn hold_reports_how_long_the_resource_may_stay_locked() {
 }
 
 /// Runs `fencepost hold catalog` with a short timeout.
-async fn hold_shared_lock(node: &FakeNode, options: &[&str]) -> crate::Run {
+async fn hold_shared_lock(node: &FakeNode, options: &[&str], code: i32) -> crate::Run {
     let place = ["--endpoints", &node.address, "--timeout", SHORT_TIMEOUT];
     let command = ["--", "echo", "the job ran"];
     let run = fencepost(&[&["hold", "catalog"], &place[..], options, &command].concat()).await;
-    assert_eq!(run.code, Some(122), "{}", run.stderr);
+    assert_eq!(run.code, Some(code), "{}", run.stderr);
     assert_eq!(run.stdout, "");
     run
 }
 
 #[tokio::test]
-async fn a_failed_hold_of_a_shared_lock_outlasts_an_outage_to_release_its_grant() {
+async fn a_failed_or_refused_hold_of_a_shared_lock_outlasts_an_outage_to_release_its_grant() {
     // Longer than a program that ends waits for its releases.
     const OUTAGE: Duration = Duration::from_secs(5);
-    let check = async |options: &[&str], failing: &'static str, cleanup: &'static str| {
+    let check = async |options: &[&str], failing: &'static str, cleanup: &'static str, code| {
         let (start, is_answered) = (OnceLock::new(), Arc::new(AtomicBool::new(false)));
         let flag = Arc::clone(&is_answered);
         let node = FakeNode::start(move |call, _| {
@@ -154,14 +154,17 @@ async fn a_failed_hold_of_a_shared_lock_outlasts_an_outage_to_release_its_grant(
             Action::Answer
         })
         .await;
-        let run = hold_shared_lock(&node, options).await;
-        run.assert_reports("trying to release it for up to 10m");
+        node.configure(|node| node.grants = vec![grant("catalog/shared/3", "ann", 1)]);
+        let run = hold_shared_lock(&node, options, code).await;
+        run.assert_reports("trying to release its grant for up to 10m");
         assert!(is_answered.load(Ordering::SeqCst), "{}", run.stderr);
     };
+    let exclusive = ["--exclusive", "--at-least", "10m"];
     tokio::join!(
-        check(&["--exclusive", "--at-least", "10m"], "acquire", "withdraw"),
-        check(&["--exclusive", "--at-least", "10m"], "list", "release"),
-        check(&["--shared", "--ttl", "10m"], "inspect", "release"),
+        check(&exclusive, "acquire", "withdraw", 122),
+        check(&exclusive, "list", "release", 122),
+        check(&["--shared", "--ttl", "10m"], "inspect", "release", 122),
+        check(&exclusive, "release", "release", 123),
     );
 }
 
@@ -172,7 +175,7 @@ async fn a_failed_hold_of_a_shared_lock_gives_up_its_release_with_the_lease() {
         _ => Action::Answer,
     })
     .await;
-    let run = hold_shared_lock(&node, &["--exclusive", "--ttl", "1s"]).await;
-    run.assert_reports("trying to release it for up to 1s");
+    let run = hold_shared_lock(&node, &["--exclusive", "--ttl", "1s"], 122).await;
+    run.assert_reports("trying to release its grant for up to 1s");
     run.assert_reports("is locked for 1s");
 }

@@ -54,6 +54,9 @@ pub(super) async fn acquire(
             }
         }
     };
+    if let (Some(_), Err(error)) = (args.side(), &result) {
+        shared_lock::wait_for_release(args, &caller.client, error).await;
+    }
     let refused = match result {
         Ok(locks) => return Ok(Ok(locks)),
         Err(HoldError::HeldByOther { resource, by }) if args.side().is_some() => {
@@ -67,9 +70,6 @@ pub(super) async fn acquire(
         }
         Err(ended @ HoldError::Ended { .. }) => Failure::new(NOT_HELD, ended).hint(DID_NOT_RUN),
         Err(HoldError::Failed(error)) => {
-            if args.side().is_some() {
-                shared_lock::wait_for_release(args, &caller.client, &error).await;
-            }
             caller.withdraw_interrupted().await;
             let next = NextStep::repeat(format!(
                 "{DID_NOT_RUN} If the request takes effect after all, the resource is locked for {}. Then try again:",
@@ -78,7 +78,7 @@ pub(super) async fn acquire(
             return Err(caller.report_error(&error, &next));
         }
     };
-    // A hold of several resources or of a shared lock may still be releasing its grants.
+    // A hold of several resources may still be releasing its grants.
     caller.finish(Duration::MAX).await;
     Ok(Err(refused))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fencepost::{Client, Error, HoldError, SharedLockNames};
+use fencepost::{Client, HoldError, SharedLockNames};
 use fencepost_core::resource::ResourceName;
 
 use super::locks::{self, Locks};
@@ -81,17 +81,17 @@ pub(super) async fn acquire(
     }
 }
 
-/// Waits until the client has released what a hold that failed with `error` may have acquired, for at most its lease.
+/// Waits until the client has released what a failed or refused hold may have acquired, for at most its lease.
 ///
 /// Such a grant would block the other side, and could make the next run skip its command. A plain `hold` takes it over
 /// instead, which a shared lock does not allow.
-pub(super) async fn wait_for_release(args: &Args, client: &Client, error: &Error) {
+pub(super) async fn wait_for_release(args: &Args, client: &Client, error: &HoldError) {
     if client.unreleased().is_empty() {
         return;
     }
     let limit = args.lease().as_duration();
     print_notice(&format!(
-        "the lock may have been granted; trying to release it for up to {} ({error})",
+        "the command will not run ({error}); trying to release its grant for up to {}",
         duration::human(limit)
     ));
     let released = async {
