@@ -116,6 +116,22 @@ async fn a_second_signal_ends_the_release() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_request_that_may_remain_names_its_ttl() {
+    let files = tempfile::tempdir().unwrap();
+    let node = FakeNode::start(|call, _| match call {
+        "acquire" | "withdraw" => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    let options = ["--at-least", "10m", "--timeout", "50s"];
+    let running = hold(&node, &options, "true", files.path());
+    wait_until("the request arrives", || node.count("acquire") > 0).await;
+    running.signal(Signal::TERM);
+    let printed = expect_code(running, 143);
+    assert!(printed.contains("The TTL is 10m. "), "{printed}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_signals_of_a_closing_terminal_do_not_end_the_release() {
     let files = tempfile::tempdir().unwrap();
     let slow = || Action::Slow(std::time::Duration::from_secs(1), Box::new(Action::Answer));
