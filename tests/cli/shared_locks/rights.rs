@@ -25,6 +25,7 @@ async fn a_hold_names_the_missing_right_and_other_commands_avoid_denied_reads() 
             0,
             "both is in use as a shared lock",
         ),
+        ("fencepost inspect catalog", 0, "If it is a shared lock, it is not in use."),
         ("fencepost hold catalog --shared -- fencepost inspect catalog", 0, "working  shared/"),
         ("fencepost hold blind --shared --ttl 10m -- true", 123, r#"read = ["blind/"]"#),
         ("fencepost hold other --shared -- true", 123, r#"needs `hold = ["other/"]`"#),

@@ -59,9 +59,12 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     if shows_slots && !may_read(identity.as_ref(), name.as_str()) {
         let holders = list_slot_holders(&caller, name).await.map_err(report)?;
         let shared = find_shared_lock(&caller.client, identity.as_ref(), name).await;
-        let mut notes: Vec<_> = shared.iter().map(|shared| shared.text(name)).collect();
+        let mut notes: Vec<_> = shared.iter().flatten().map(|it| it.text(name)).collect();
         notes.extend(semaphore_note(name, &holders));
         if notes.is_empty() {
+            if shared.is_ok() {
+                notes.push("If it is a shared lock, it is not in use.".to_owned());
+            }
             notes.push("If it is a semaphore, all its slots are free.".to_owned());
         }
         let (name, notes) = (quote(name.as_str()), notes.join("\n\n"));
@@ -69,6 +72,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     }
     let lock = read_lock(&caller.client, name).await.map_err(report)?;
     let shared = find_shared_lock(&caller.client, identity.as_ref(), name).await;
+    let shared = shared.unwrap_or_default();
     let waiters = lock.waiters.as_ref();
     let json = InspectJson {
         resource: args.resource.as_str(),
@@ -93,26 +97,26 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     caller.print(&format!("{summary}\n\n{details}"), &json)
 }
 
+/// The caller may not read a shared lock, or the read has failed.
+struct Unreadable;
+
 /// Reads the shared lock `name`, if the caller may. A failure is only a warning, because the exit code is about the
 /// resource itself.
 async fn find_shared_lock(
     client: &Client,
     identity: Option<&CallerIdentity>,
     name: &ResourceName,
-) -> Option<SharedLock> {
+) -> Result<Option<SharedLock>, Unreadable> {
     if !may_read(identity, &format!("{name}/")) {
-        return None;
+        return Err(Unreadable);
     }
-    match SharedLock::read(client, name).await {
-        Ok(lock) => lock,
-        Err(error) => {
-            let name = quote(name.as_str());
-            let _ = console::warn([format!(
-                "cannot tell whether {name} is a shared lock: {error}"
-            )]);
-            None
-        }
-    }
+    SharedLock::read(client, name).await.map_err(|error| {
+        let name = quote(name.as_str());
+        let _ = console::warn([format!(
+            "cannot tell whether {name} is a shared lock: {error}"
+        )]);
+        Unreadable
+    })
 }
 
 /// Says that "free" does not cover a shared lock, if the caller may not read that.
