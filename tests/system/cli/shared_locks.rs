@@ -61,6 +61,7 @@ async fn the_script_of_the_manual_refuses_a_stale_holder_of_each_side() {
         ("late cat", 3, stale),
         ("sh fenced.sh late.sql", 2, "usage"),
         ("sh fenced.sh <late.sql", 2, "usage"),
+        ("sh fenced.sh -At <late.sql", 2, "usage"),
         (
             r#"echo "SELECT 6 * 7777" | fencepost hold other --shared -- sh fenced.sh -f -"#,
             0,
