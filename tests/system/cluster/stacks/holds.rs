@@ -14,7 +14,7 @@ use super::{
 pub(super) const FENCED_HELD: &str = "fenced\theld";
 
 /// The default name of a cluster.
-const ISSUER: &str = "fencepost";
+pub(super) const ISSUER: &str = "fencepost";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {

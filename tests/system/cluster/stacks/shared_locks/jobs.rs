@@ -9,6 +9,7 @@ use std::{
     io::{self, Write as _},
 };
 
+use fencepost::{LiveGrant, resource::ResourceName};
 use fencepost_guards::enforcement::Dialect;
 use fencepost_testing::{
     process::Process,
@@ -22,13 +23,15 @@ use crate::stacks::{
     holds::{FENCED_HELD, Observer, Side},
 };
 
-const LOCK: &str = "catalog";
+pub(super) const LOCK: &str = "catalog";
 
 /// Outlasts an election, so that a holder that is refused by mistake still has its grant when the test looks.
-const TTL_MS: u64 = 10_000;
+pub(super) const TTL_MS: u64 = 10_000;
 
 /// Of one job or one transaction. It only ends a test that makes no progress.
 const ATTEMPTS_MAX: u32 = 20;
+
+pub(super) const RETRIED_DEADLOCKS: &str = "retried deadlocks";
 
 /// A foreign key would hide the loss of a blob.
 const SCHEMA: &str = "
@@ -41,7 +44,7 @@ const FIND_UNUSED: &str = "query\tSELECT id FROM blobs WHERE id NOT IN (SELECT b
 /// What all jobs share.
 pub(super) struct Catalog {
     pub(super) is_guarded: bool,
-    database: Database,
+    pub(super) database: Database,
     observer: Observer,
     next_id: Cell<u64>,
     counts: RefCell<BTreeMap<&'static str, u64>>,
@@ -85,6 +88,10 @@ impl Catalog {
         *self.counts.borrow_mut().entry(what).or_default() += 1;
     }
 
+    pub(super) fn count_of(&self, what: &str) -> u64 {
+        self.counts.borrow().get(what).copied().unwrap_or_default()
+    }
+
     /// Prints the counts since the last call. Unlike `println!`, it also shows them for a test that passes.
     pub(super) async fn print_counts(&self) {
         let lost = self.lost_blobs().await;
@@ -118,7 +125,7 @@ impl Catalog {
 /// One hold of an application.
 pub(super) struct Job<'a> {
     catalog: &'a Catalog,
-    app: &'a mut Application,
+    pub(super) app: &'a mut Application,
     side: Side,
     token: u64,
 }
@@ -152,6 +159,17 @@ impl<'a> Job<'a> {
 
     pub(super) fn process(&self) -> &Process {
         self.app.process()
+    }
+
+    pub(super) async fn resource(&self) -> ResourceName {
+        self.grant().await.expect("the holder is live").resource
+    }
+
+    /// The holder's grant, if the cluster still has it.
+    async fn grant(&self) -> Option<LiveGrant> {
+        let grants = self.catalog.observer.grants(LOCK, self.side).await;
+        let is_own = |grant: &LiveGrant| grant.token.value().get() == self.token;
+        grants.into_iter().find(is_own)
     }
 
     /// Runs the first transaction. Returns the statement of the second, or `None` if the token is stale.
@@ -201,7 +219,7 @@ impl<'a> Job<'a> {
                 self.catalog.count("retried old snapshots");
             } else {
                 assert!(message.contains("deadlock"), "{command}: {failure:?}");
-                self.catalog.count("retried deadlocks");
+                self.catalog.count(RETRIED_DEADLOCKS);
             }
         }
         panic!("{command} has failed {ATTEMPTS_MAX} times");
@@ -222,10 +240,8 @@ impl<'a> Job<'a> {
 
     /// An ended grant never returns. So if the cluster has the grant after the refusal, its holder was live during it.
     async fn check_refusal(&self) {
-        for grant in self.catalog.observer.grants(LOCK, self.side).await {
-            let token = grant.token.value().get();
-            assert_ne!(token, self.token, "a live holder is refused: {grant:?}");
-        }
+        let grant = self.grant().await;
+        assert!(grant.is_none(), "a live holder is refused: {grant:?}");
         self.catalog.count(match self.side {
             Side::Shared => "stale uploaders",
             Side::Exclusive => "stale collectors",

@@ -5,6 +5,7 @@
 //! a link to a missing blob. So the database must refuse it in every round, and the control, which holds the lock but
 //! does not use the guard, must lose that blob in every round.
 
+mod conflicts;
 mod jobs;
 mod rust_program;
 
@@ -89,6 +90,10 @@ async fn run(database: Database, length: Length) {
         }
         assert_eq!(catalog.lost_blobs().await, 0, "in round {number}");
     }
+    for app in &mut apps {
+        Box::pin(conflicts::are_retried(&catalog, app)).await;
+    }
+    assert_eq!(catalog.lost_blobs().await, 0, "after the conflicts");
     catalog.print_counts().await;
 
     catalog.is_guarded = false;

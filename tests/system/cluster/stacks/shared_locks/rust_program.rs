@@ -79,7 +79,10 @@ pub(super) async fn run() {
         while let Some((verb, arguments)) = next_command() {
             let opened = match verb.as_str() {
                 "begin" => pool.begin().await.map_err(other),
-                "fenced" => fenced(pool, &guard, held.as_ref().unwrap()).await,
+                "fenced" => match pool.begin().await {
+                    Ok(transaction) => fenced(transaction, &guard, held.as_ref().unwrap()).await,
+                    Err(error) => Err(other(error)),
+                },
                 _ => {
                     respond(Box::pin(change_hold(&client, &mut held, &verb, &arguments)).await);
                     continue;
@@ -102,6 +105,18 @@ pub(super) async fn run() {
                             sqlx::query_scalar(AssertSqlSafe(sql)).fetch_all(&mut *transaction).await;
                         respond(rows.map(|ids| as_fields(&ids)).map_err(other));
                     }
+                    "raise" => match fenced(transaction, &guard, held.as_ref().unwrap()).await {
+                        Ok(admitted) => {
+                            transaction = admitted;
+                            println!("ok");
+                        }
+                        // The guard has rolled the transaction back.
+                        Err(failure) => {
+                            respond(Err(failure));
+                            assert_eq!(next_command().unwrap().0, "fail");
+                            break Ok(());
+                        }
+                    },
                     "end" => break transaction.commit().await,
                     "fail" => break transaction.rollback().await,
                     _ => panic!("{verb} is no command inside a block"),
@@ -129,11 +144,10 @@ async fn change_hold(
 }
 
 async fn fenced<DB: SqlDatabase>(
-    pool: &sqlx::Pool<DB>,
+    transaction: Transaction<'static, DB>,
     guard: &GuardTable<DB>,
     held: &Held,
 ) -> Result<Transaction<'static, DB>, Failure> {
-    let transaction = pool.begin().await.map_err(other)?;
     match Box::pin(guard.fenced_all(transaction, held.sequencers())).await {
         Ok(Ok(transaction)) => Ok(transaction),
         Ok(Err(refused)) if matches!(refused.refusal, Refusal::Stale { .. }) => {
