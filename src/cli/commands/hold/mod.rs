@@ -336,17 +336,8 @@ async fn hold(
             Err(refused) => return Ok(Err(refused)),
         },
         Err(signal) => {
-            caller.withdraw_interrupted().await;
             let code = signals::exit_code(signal);
-            let mut failure = Failure::new(code, "interrupted before the command started");
-            // The minimum hold raises the TTL, which a user who gave no --ttl would not expect.
-            if !caller.client.unreleased().is_empty() {
-                failure = failure.hint(format_args!(
-                    "The TTL is {}. If the grant remains, `fencepost revoke` ends it earlier.",
-                    duration::human(times.ttl)
-                ));
-            }
-            return Ok(Err(failure));
+            return Ok(Err(request::interrupt(&args, &caller, code).await));
         }
     };
     let client = &caller.client;

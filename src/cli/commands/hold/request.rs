@@ -83,6 +83,20 @@ pub(super) async fn acquire(
     Ok(Err(refused))
 }
 
+/// Withdraws the request after a signal, and returns the failure with the exit code `code`.
+pub(super) async fn interrupt(args: &Args, caller: &Caller, code: u8) -> Failure {
+    caller.withdraw_interrupted().await;
+    let failure = Failure::new(code, "interrupted before the command started");
+    if caller.client.unreleased().is_empty() {
+        return failure;
+    }
+    // The minimum hold raises the TTL, which a user who gave no --ttl would not expect.
+    failure.hint(format_args!(
+        "The TTL is {}. If the grant remains, `fencepost revoke` ends it earlier.",
+        duration::human(args.lease().as_duration())
+    ))
+}
+
 async fn resume(
     ticket: &str,
     args: &Args,
