@@ -10,6 +10,7 @@ readonly client_releases=(
     991f5446d0f131876b2b2617533fdb3c914d610a
     f91b099b9a682f450d5942f4c606a80a1260aa2d
     767bec6d258e658d818a976cfe2b513c7c0f3d93
+    a22a88eb9d8896ff169ecf1dfe588504a8413388
 )
 releases_repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
