@@ -314,8 +314,8 @@ public final class FencepostClient implements AutoCloseable {
    * <p>A database admits a stale shared holder until this one has committed a fenced transaction.
    * So commit one before you start a tool that does not use the guard.
    *
-   * <p>A minimum hold raises the TTL from the start, so a caller that is killed during its wait
-   * blocks both sides for that long.
+   * <p>Do not set a minimum hold: it blocks both sides for that time, even if the caller is killed
+   * during its wait. Put it on a separate plain lock, and take the exclusive side inside that.
    *
    * @throws NotAcquiredException if an earlier holder of either side remains until the wait ends
    * @throws LeaseLostException if the grant is lost during the wait, as for a shared hold

@@ -19,8 +19,8 @@ import java.util.function.BooleanSupplier;
  * One hold of either side of a shared lock.
  *
  * <p>It takes one ordinary lock, and then waits until the other side has no grant with a lower
- * token. Tokens rise in the order of the log, so a read that is sent after the grant has arrived
- * finds all of those. Clients in all languages follow the same steps.
+ * token. Tokens rise in the order of the log, so a read that is at least as new as the grant finds
+ * all of those. Clients in all languages follow the same steps.
  */
 final class SharedLockAcquisition {
   enum Side {
@@ -30,6 +30,9 @@ final class SharedLockAcquisition {
 
   /** How many slots a caller tries before it queues for one, where it cannot starve. */
   private static final int SLOT_TRIES = 4;
+
+  /** As the {@code after_token} of a read, this asks for the current state. */
+  private static final long LINEARIZABLE = 0;
 
   private final Hold hold;
   private final SharedLockNames names;
@@ -61,6 +64,7 @@ final class SharedLockAcquisition {
   }
 
   Lease run() throws NotAcquiredException, InterruptedException {
+    warnOfMistakes();
     while (true) {
       Lease lease = acquire();
       try {
@@ -79,6 +83,23 @@ final class SharedLockAcquisition {
         hold.release(lease);
         hold.startCleanup();
       }
+    }
+  }
+
+  private void warnOfMistakes() {
+    String name = names.name();
+    if (side == Side.EXCLUSIVE && options.atLeastMs > 0) {
+      hold.calls.warnings.addOnce(
+          "the exclusive hold of %s has a minimum hold, which blocks all shared holders for that"
+              + " time, even if this process dies while it waits: put the minimum hold on a"
+              + " separate plain lock, and take the exclusive side inside it",
+          name);
+    }
+    if (name.endsWith("/")) {
+      hold.calls.warnings.addOnce(
+          "the shared lock %s ends with a slash, so it is a different lock from %s: only access"
+              + " rules need the slash",
+          name, name.replaceFirst("/+$", ""));
     }
   }
 
@@ -104,8 +125,8 @@ final class SharedLockAcquisition {
       }
       if (tries < SLOT_TRIES) {
         free = new ArrayList<>(slots);
-        free.removeAll(
-            new HashSet<>(listSlots(hold.deadlineDuring(waitEnd), () -> true).resources()));
+        Listing taken = listSlots(LINEARIZABLE, hold.deadlineDuring(waitEnd), () -> true);
+        free.removeAll(new HashSet<>(taken.resources()));
       }
     }
     if (waitEnd.hasPassed()) {
@@ -136,8 +157,11 @@ final class SharedLockAcquisition {
     lease.isInSharedLock = true;
     lease.awaitsTurn = true;
     try {
-      Listing first = readOtherSide(lease, hold.deadlineDuring(waitEnd));
-      var earlier = new EarlierGrants(hold.calls, lease, first, end -> readOtherSide(lease, end));
+      // The token saves the leader a round trip. A stale later read could miss an end forever.
+      Listing first = readOtherSide(lease, lease.token(), hold.deadlineDuring(waitEnd));
+      var earlier =
+          new EarlierGrants(
+              hold.calls, lease, first, end -> readOtherSide(lease, LINEARIZABLE, end));
       Optional<Grant> lowest = earlier.awaitEnd(names.prefix(), waitEnd);
       lease.check();
       if (lowest.isPresent()) {
@@ -156,18 +180,25 @@ final class SharedLockAcquisition {
     lease.check();
   }
 
-  private Listing readOtherSide(Lease lease, Deadline end) throws InterruptedException {
+  private Listing readOtherSide(Lease lease, long afterToken, Deadline end)
+      throws InterruptedException {
     if (side == Side.EXCLUSIVE) {
-      return listSlots(end, lease::isHeld);
+      return listSlots(afterToken, end, lease::isHeld);
     }
-    var request = InspectRequest.newBuilder().setResource(names.exclusive()).build();
+    var request =
+        InspectRequest.newBuilder()
+            .setResource(names.exclusive())
+            .setAfterToken(afterToken)
+            .build();
     InspectResponse state = read(Rpc.INSPECT, request, end, lease::isHeld);
     return new Listing(state.getHeader(), state.hasGrant() ? List.of(state.getGrant()) : List.of());
   }
 
-  private Listing listSlots(Deadline end, BooleanSupplier isNeeded) throws InterruptedException {
-    Listing all =
-        Listing.of(names.slotsPrefix(), request -> read(Rpc.LIST, request, end, isNeeded));
+  private Listing listSlots(long afterToken, Deadline end, BooleanSupplier isNeeded)
+      throws InterruptedException {
+    Listing.Pages pages =
+        page -> read(Rpc.LIST, page.toBuilder().setAfterToken(afterToken).build(), end, isNeeded);
+    Listing all = Listing.of(names.slotsPrefix(), pages);
     Set<String> valid = new HashSet<>(slots);
     var grants = all.grants().stream().filter(grant -> valid.contains(grant.getResource()));
     return new Listing(all.header(), grants.toList());

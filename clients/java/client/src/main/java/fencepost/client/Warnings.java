@@ -2,6 +2,8 @@ package fencepost.client;
 
 import java.lang.System.Logger.Level;
 import java.util.Queue;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
 
@@ -17,6 +19,7 @@ final class Warnings {
   /** Enough to name each resource of a full cleanup queue. Further lines are dropped. */
   private final Queue<String> lines = new LinkedBlockingQueue<>(2 * Cleanup.FAILED_MAX);
 
+  private final Set<String> usedFormats = ConcurrentHashMap.newKeySet();
   private final AtomicBoolean writing = new AtomicBoolean();
   private final Threads threads;
   private final Runnable writer = this::write;
@@ -27,6 +30,13 @@ final class Warnings {
 
   void add(String line) {
     lines.offer(line);
+  }
+
+  /** Adds only the first line of each format, which must be a constant. */
+  void addOnce(String format, Object... arguments) {
+    if (usedFormats.add(format)) {
+      add(format.formatted(arguments));
+    }
   }
 
   void tick() {

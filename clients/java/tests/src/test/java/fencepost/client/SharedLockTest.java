@@ -32,6 +32,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -148,6 +149,92 @@ class SharedLockTest {
             .toList());
   }
 
+  private List<Long> afterTokensOfLists() {
+    return cluster.requests(ListRequest.class).stream()
+        .map(ListRequest::getAfterToken)
+        .distinct()
+        .toList();
+  }
+
+  private List<Long> afterTokensOfInspects() {
+    return cluster.requests(InspectRequest.class).stream()
+        .map(InspectRequest::getAfterToken)
+        .distinct()
+        .toList();
+  }
+
+  @Test
+  void firstListHasTheOwnTokenOnEachPageAndRetry() throws Exception {
+    var hasFailed = new AtomicBoolean();
+    cluster.on(
+        ListRequest.class,
+        request -> {
+          if (request.getPageToken().isEmpty()) {
+            return ListResponse.newBuilder().setNextPageToken("next");
+          }
+          return hasFailed.getAndSet(true) ? null : Status.UNAVAILABLE.asException();
+        });
+    long token = client.holdExclusive("c").sequencers().get(0).token();
+    assertTrue(count(ListRequest.class) >= 3);
+    assertEquals(List.of(token), afterTokensOfLists());
+  }
+
+  @Test
+  void repeatedListsHaveNoToken() throws Exception {
+    startWaiter().close();
+    assertEquals(List.of(waiter.get().sequencers().get(0).token(), 0L), afterTokensOfLists());
+  }
+
+  @Test
+  void onlyTheFirstInspectHasTheOwnToken() throws Exception {
+    Lease earlier = client.hold(EXCLUSIVE, LONG);
+    var shared = new FutureTask<>(() -> client.holdShared("c", LONG));
+    Threads.daemon("shared", shared).start();
+    eventually(() -> !cluster.watches.isEmpty());
+    earlier.close();
+    assertEquals(List.of(shared.get().token(), 0L), afterTokensOfInspects());
+  }
+
+  @Test
+  void minimumOnTheExclusiveSideWarnsOnce() throws Exception {
+    try (var log = new Log("fencepost.client")) {
+      HoldOptions minimum = LONG.withAtLeast(HOUR);
+      client.holdExclusive("without", LONG).close();
+      client.hold("plain", minimum).close();
+      assertInvalid(
+          "atMost",
+          "below",
+          () -> client.holdExclusive("invalid", minimum.withAtMost(Duration.ofMinutes(1))));
+      client.holdExclusive("first", minimum).close();
+      client.holdExclusive("second", minimum).close();
+      client.calls.warnings.flush();
+      log.await(
+          "the exclusive hold of first has a minimum hold, which blocks all shared holders for"
+              + " that time, even if this process dies while it waits: put the minimum hold on a"
+              + " separate plain lock, and take the exclusive side inside it");
+      assertEquals(0, log.count("of second has"));
+    }
+  }
+
+  @Test
+  void finalSlashWarnsOnceForEachClientAndOnEitherSide() throws Exception {
+    try (var log = new Log("fencepost.client")) {
+      client.hold("plain/").close();
+      client.holdShared("inner/slash").close();
+      assertInvalid("owner", "order", () -> client.holdShared("invalid/", LONG.withOwner("job")));
+      client.holdShared("100%/").close();
+      client.holdExclusive("second/").close();
+      client.calls.warnings.flush();
+      log.await(
+          "the shared lock 100%/ ends with a slash, so it is a different lock from 100%: only"
+              + " access rules need the slash");
+      cluster.client().holdExclusive("other/", LONG.withAtLeast(HOUR)).close();
+      log.await("the shared lock other/ ends with a slash");
+      log.await("the exclusive hold of other/ has a minimum hold");
+      assertEquals(2, log.count("ends with a slash"));
+    }
+  }
+
   @Test
   void callerQueuesForASlotAfterFourTries() throws Exception {
     cluster.on(
@@ -159,6 +246,7 @@ class SharedLockTest {
     client.holdShared("c", LONG);
     var ids = cluster.requests(AcquireRequest.class).stream().map(AcquireRequest::getRequestId);
     assertEquals(5, ids.distinct().count());
+    assertEquals(List.of(0L), afterTokensOfLists());
     var refusal = assertThrows(NotAcquiredException.class, () -> client.holdShared("c"));
     assertEquals("c", refusal.resource());
     assertSays("rival", refusal);
