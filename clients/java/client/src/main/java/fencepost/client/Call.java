@@ -89,6 +89,11 @@ final class Call<Q, R> {
     return this;
   }
 
+  /** Returns false for renewals and cleanup, which must try any node that may have their grant. */
+  boolean avoidsOtherClusters() {
+    return needsVerifiedCluster || !rpc.followsAcquire();
+  }
+
   /** A waiter that may have a position in the queue is urgent: it has 2 s to keep it. */
   Priority nextPriority() {
     return waits && canHaveHadEffect ? Priority.URGENT : priority;

@@ -164,8 +164,7 @@ final class Calls {
     call.attemptStartNanos = System.nanoTime();
     members.noteUse();
     try {
-      if (cluster.needsVerification(call.rpc)
-          || (call.needsVerifiedCluster && !cluster.isVerified())) {
+      if (cluster.needsVerification(call)) {
         discovery.verify(context, surveyMs, call);
         // A slow start of the JVM must not slow down the probes of a long wait.
         call.backoff.reset();
@@ -214,6 +213,11 @@ final class Calls {
       boolean succeeded = false;
       try {
         checkOpen(context);
+        if (node.isForeign && call.avoidsOtherClusters()) {
+          // The other cluster would obey the request, and keep a grant that has no holder.
+          discovery.askForeignNodes();
+          throw notAMember(node);
+        }
         attempt = prepare(context, node, call);
         call.lastAttempt = attempt;
         if (attempt.probeMs > 0) {

@@ -45,6 +45,7 @@ final class Discovery {
   /** How many threads are handing a request to gRPC. */
   private final AtomicInteger sending = new AtomicInteger();
 
+  private final RateLimit foreignChecks = new RateLimit(KnownCluster.CONFLICT_MS);
   private volatile Deadline starting;
   private CompletableFuture<Void> survey = CompletableFuture.completedFuture(null);
 
@@ -81,6 +82,23 @@ final class Discovery {
   }
 
   /**
+   * Asks whether the nodes of another cluster have returned to the required one. It does not block.
+   */
+  void askForeignNodes() {
+    if (foreignChecks.allows()) {
+      router.nodes().stream()
+          .filter(node -> node.isForeign)
+          .forEach(node -> ask(node, Calls.ATTEMPT_MS).thenAccept(this::compare));
+    }
+  }
+
+  private void compare(Reply reply) {
+    if (reply.status != null && !mayBeFromStranger(reply)) {
+      cluster.accept(reply.status.getHeader());
+    }
+  }
+
+  /**
    * Waits for the first contact, and excludes the client's own work from the times of the call. The
    * first connection loads hundreds of classes, which can take a busy machine longer than a
    * timeout.
@@ -110,7 +128,8 @@ final class Discovery {
     if (starting == null) {
       starting = Deadline.after(START_MAX_MS);
     }
-    if (survey.isDone()) {
+    // The survey that has just found a conflict also refuses the next calls.
+    if (survey.isDone() && !cluster.hasRecentConflict()) {
       var next = new CompletableFuture<Void>();
       if (!threads.tryWork(() -> survey(timeoutMs, next))) {
         throw incomplete("no thread can be started");
@@ -182,7 +201,7 @@ final class Discovery {
       } else if (reply.failure != null) {
         failures.add(reply.failure);
       } else if (reply.status.getHeader().getClusterId().equals(cluster.id())
-          && !cluster.isDisputed()) {
+          && !cluster.needsAllReplies()) {
         // The other cluster has only taken over an address of this one.
         return Map.of(reply.node, reply.status);
       } else if (!cluster.isConfirmed(reply.node)) {
@@ -191,13 +210,15 @@ final class Discovery {
         failures.add(new CallFailedException(Status.UNAVAILABLE, reply.node + why));
       } else {
         // Before a known cluster counts as gone, its nodes get the whole timeout.
-        if (members.isEmpty() && cluster.id().isEmpty()) {
+        if (members.isEmpty() && cluster.id().isEmpty() && !cluster.needsAllReplies()) {
           // No later reply can change the choice of a cluster that the options name.
           end = Deadline.after(cluster.isRequired(reply.status.getHeader()) ? 0 : STRAGGLER_MS);
         }
         members.put(reply.node, reply.status);
       }
     }
+    // A lookup may have shown meanwhile that a name no longer leads to the other cluster.
+    members.keySet().removeIf(node -> node.isForeign && !router.nodes().contains(node));
     if (members.isEmpty()) {
       // A timeout goes before other transient failures, because it makes the next timeout longer.
       throw failures.stream()

@@ -15,6 +15,9 @@ import java.util.Map;
  * issuer is the same, and the new tokens are higher.
  */
 final class KnownCluster {
+  /** How long a client with a required cluster believes in a conflict before it asks again. */
+  static final long CONFLICT_MS = 1_000;
+
   private static final int TOKEN_TERM_SHIFT = 16;
   private static final String PINNED_ADVICE =
       "; if the cluster was formed anew, see \"Pinned applications\" in"
@@ -27,6 +30,12 @@ final class KnownCluster {
 
   /** Whether another cluster has answered the first survey late, and no survey has passed since. */
   private volatile boolean disputed;
+
+  /**
+   * When to ask again after a survey has found a node outside the required cluster. Null before
+   * that, and once a survey has passed.
+   */
+  private volatile Deadline conflict;
 
   /** The {@link System#nanoTime} at which another cluster ended the verification. */
   private long doubtedNanos;
@@ -62,8 +71,8 @@ final class KnownCluster {
   }
 
   /** With a required cluster, renewals and cleanup continue despite a conflict. */
-  boolean needsVerification(Rpc<?, ?> rpc) {
-    return !verified && (requiredId == null || !rpc.followsAcquire());
+  boolean needsVerification(Call<?, ?> call) {
+    return !verified && (requiredId == null || call.avoidsOtherClusters());
   }
 
   boolean isVerified() {
@@ -72,6 +81,16 @@ final class KnownCluster {
 
   boolean isDisputed() {
     return disputed;
+  }
+
+  /** Returns whether a survey must hear every node, because one may still be in another cluster. */
+  boolean needsAllReplies() {
+    return disputed || conflict != null;
+  }
+
+  boolean hasRecentConflict() {
+    Deadline recent = conflict;
+    return recent != null && !recent.hasPassed();
   }
 
   /** Compares a response to the first survey that came after the decision. */
@@ -110,7 +129,7 @@ final class KnownCluster {
 
   /** Returns whether a node of another cluster counts. At an outdated address, it does not. */
   synchronized boolean isConfirmed(Node node) {
-    return id().isEmpty() || disputed || node.isListedSince(doubtedNanos);
+    return id().isEmpty() || needsAllReplies() || node.isListedSince(doubtedNanos);
   }
 
   /** Decides on a cluster, given the status of each member that answers (at least one). */
@@ -121,6 +140,7 @@ final class KnownCluster {
         (node, status) -> {
           String id = status.getHeader().getClusterId();
           if (!id.equals(expected)) {
+            conflict = requiredId == null ? null : Deadline.after(CONFLICT_MS);
             throw new CallFailedException(
                 Status.FAILED_PRECONDITION,
                 "different clusters: %s belongs to cluster %s, not to %s%s"
@@ -138,6 +158,7 @@ final class KnownCluster {
       sawToken(status.getLastToken());
     }
     disputed = false;
+    conflict = null;
     verified = true;
   }
 

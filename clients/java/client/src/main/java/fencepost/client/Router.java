@@ -228,6 +228,6 @@ final class Router {
   }
 
   private boolean isInUse(Node node) {
-    return current.get() == node && failing.hasPassed();
+    return current.get() == node && failing.hasPassed() && !node.isForeign;
   }
 }

@@ -136,6 +136,44 @@ class EndpointTest {
     lease.check();
   }
 
+  private FencepostClient pinnedClient() {
+    String own = cluster.ids.get(1);
+    return client(options -> options.clusterId(own));
+  }
+
+  @Test
+  void pinnedClientRecoversWhenTheAddressesOfANameReturn() throws Exception {
+    String own = cluster.ids.get(0);
+    var client = pinnedClient();
+    client.inspect("r");
+    cluster.ids.replaceAll(id -> "b".repeat(32));
+    assertTrue(failure(client).startsWith("different clusters"));
+    cluster.ids.replaceAll(id -> own);
+    ConflictTest.awaitOldEvidence(client);
+    client.hold("r").check();
+  }
+
+  @Test
+  void pinnedClientRecoversWhenANameLeavesTheOtherCluster() throws Exception {
+    zone = List.of(0);
+    var running = pinnedClient();
+    running.inspect("r");
+    cluster.ids.set(0, "b".repeat(32));
+    var clients = List.of(running, pinnedClient());
+    clients.forEach(client -> assertTrue(failure(client).startsWith("different clusters")));
+    // End the search for addresses, as time would. The old address then counts as in use.
+    Router router = running.calls.router;
+    router.answered(router.current(), cluster.header(0));
+    zone = List.of(1);
+    eventually(Deadline.after(Router.LOOKUP_AGE_FAILING_MS)::hasPassed);
+    cache.clear(); // One client has cached the spelling that the other will use next.
+    for (var client : clients) {
+      ConflictTest.awaitOldEvidence(client);
+      client.hold("r").close();
+      assertEquals(1, cluster.lastNode(AcquireRequest.class));
+    }
+  }
+
   @Test
   void anotherClusterIsNotFollowedWhileLookupRuns() throws Exception {
     zone = List.of(0);
