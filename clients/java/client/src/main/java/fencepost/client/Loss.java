@@ -16,7 +16,7 @@ record Loss(Reason reason, String description) {
       new Loss(Reason.CLOSED, "the timeout of the shutdown has passed");
 
   private static final String STALL =
-      ": this process was stalled for %.1f s, probably because it was paused or suspended,"
+      "this process was stalled for %.1f s, probably because it was paused or suspended,"
           + " collected garbage, or got no CPU time; use a longer TTL";
 
   /** Returns the end that the cluster has reported. */
@@ -40,15 +40,16 @@ record Loss(Reason reason, String description) {
   static Loss notRenewed(CallFailedException failure, long stalledMs, long ttlMs) {
     var text = new StringBuilder("it was not renewed in time");
     boolean stalled = stalledMs >= ttlMs / 3;
-    if (stalled) {
-      text.append(String.format(Locale.ROOT, STALL, stalledMs / 1_000.0));
-    }
+    // The failure comes first, because a longer TTL is no remedy for a node that is down.
     if (failure != null && stalled && failure.isTimeout() && !failure.isFromNode()) {
       // A stall makes calls to healthy nodes time out, so the advice about endpoints would mislead.
-      text.append("; also, the last renewal timed out, because of the stall or an outage");
+      text.append(": the last renewal timed out, because of the stall or an outage");
     } else if (failure != null) {
-      text.append(stalled ? "; also, the last renewal failed: " : ": ");
-      text.append(failure.getMessage());
+      text.append(": the last renewal failed: ").append(failure.getMessage());
+    }
+    if (stalled) {
+      text.append(failure == null ? ": " : "; ");
+      text.append(String.format(Locale.ROOT, STALL, stalledMs / 1_000.0));
     }
     return new Loss(Reason.NOT_RENEWED, text.toString());
   }

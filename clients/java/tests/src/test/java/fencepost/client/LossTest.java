@@ -145,7 +145,7 @@ class LossTest {
   }
 
   @Test
-  void lossAfterStallsNamesThemAndTheLastFailure() throws Exception {
+  void lossNamesTheLastFailureBeforeTheStalls() throws Exception {
     Lease lease = client.hold("r", HOUR);
     cluster.on(RenewRequest.class, request -> Status.UNAVAILABLE.asException());
     cluster.advanceMinutes(30);
@@ -157,16 +157,29 @@ class LossTest {
     String message = loss.getMessage();
     assertTrue(
         message.matches(".*this process was stalled for 3\\d{3}\\.\\d s.*longer TTL.*"), message);
-    assertTrue(message.matches(".*; also, the last renewal failed: .*UNAVAILABLE.*"), message);
+    assertTrue(
+        message.matches(
+            ".* in time: the last renewal failed: .*UNAVAILABLE.*; this process was .*"),
+        message);
   }
 
   @Test
   void timeoutDuringStallBlamesNoNode() {
     var timeout = new CallFailedException(Status.DEADLINE_EXCEEDED, "node-1 is late");
     String message = Loss.notRenewed(timeout, 2_000, 3_000).description();
-    assertTrue(message.endsWith("timed out, because of the stall or an outage"), message);
+    String cause = "in time: the last renewal timed out, because of the stall or an outage";
+    assertTrue(message.contains(cause + "; this process was stalled for 2.0 s"), message);
     assertFalse(message.contains("node-1"), message);
-    assertTrue(Loss.notRenewed(timeout, 0, 3_000).description().endsWith("node-1 is late"));
+    assertEquals(
+        "it was not renewed in time: the last renewal failed: node-1 is late",
+        Loss.notRenewed(timeout, 0, 3_000).description());
+  }
+
+  @Test
+  void stallWithoutAFailureIsTheOnlyCause() {
+    String message = Loss.notRenewed(null, 2_000, 3_000).description();
+    assertTrue(message.startsWith("it was not renewed in time: this process was stalled"), message);
+    assertFalse(message.contains("the last renewal"), message);
   }
 
   @Test
