@@ -163,7 +163,8 @@ class FeaturesTest {
   void minimumHold() throws Exception {
     var options = HoldOptions.defaults().withAtLeast(Duration.ofMinutes(5));
     try (Lease lease = client.hold("jobs/report", options)) {
-      lease.check(); // The job runs here.
+      // The job runs here, with its retries, because the minimum hold also outlasts a failure.
+      lease.check();
     }
     // A second scheduler starts after the job has ended.
     assertThrows(NotAcquiredException.class, () -> client.hold("jobs/report", options));

@@ -56,6 +56,9 @@ public final class HoldOptions {
   /**
    * Keeps the resource locked for this long (100 ms to 24 h) after the hold returns, even if the
    * lease or the client is closed earlier. It raises the TTL to this time, to outlast a crash.
+   *
+   * <p>The minimum also outlasts a failure of your work, so a retry that holds the lock again finds
+   * it taken. Retry before you close the lease.
    */
   public HoldOptions withAtLeast(Duration atLeast) {
     long ms = Limits.check("atLeast", atLeast, Limits.TTL_MIN_MS, Limits.DAY_MS);

@@ -7,7 +7,10 @@ import java.time.Instant;
 import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 
-/** Runs a task through ShedLock. A second run within ten seconds is skipped. */
+/**
+ * Runs a task through ShedLock. A second run within ten seconds is skipped, even after a failure,
+ * so retries belong inside the task.
+ */
 public final class ScheduledTask {
   private ScheduledTask() {}
 

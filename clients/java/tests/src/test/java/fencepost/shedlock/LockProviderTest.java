@@ -109,6 +109,21 @@ class LockProviderTest {
   }
 
   @Test
+  void retryAroundTheLockIsSkippedDuringTheMinimum() {
+    var executor = new DefaultLockingTaskExecutor(provider);
+    var runs = new AtomicInteger();
+    Runnable failing =
+        () -> {
+          runs.incrementAndGet();
+          throw new IllegalStateException("the database restarts");
+        };
+    Runnable job = () -> executor.executeWithLock(failing, configuration("r", HOUR, HOUR));
+    assertThrows(IllegalStateException.class, job::run);
+    job.run();
+    assertEquals(1, runs.get());
+  }
+
+  @Test
   void limitBelowTheShortestTtlReleases() throws Exception {
     SimpleLock first = lock(Duration.ofMillis(50), Duration.ZERO);
     eventually(() -> !cluster.isLocked("r"));
