@@ -92,6 +92,63 @@ def test_hold_reads_once_after_its_grant_and_ignores_a_higher_token(
     assert acquire.time < read.time
 
 
+@both_sides
+def test_only_the_first_read_and_its_retries_have_the_token_of_the_grant(
+    side: Side, cluster: FakeCluster, client: Client
+) -> None:
+    cluster.script(side.read, fail("UNAVAILABLE"), side.found(), side.found())
+    with side.hold(client, wait=PATIENCE):
+        assert [read.after_token for read in cluster.requests(side.read)] == [TOKEN, TOKEN, 0, 0]
+
+
+def test_each_page_of_the_first_read_has_the_token(cluster: FakeCluster, client: Client) -> None:
+    cluster.script("List", {"next_page_token": "next"})
+    with client.hold_exclusive("s"):
+        assert [page.after_token for page in cluster.requests("List")] == [TOKEN, TOKEN]
+
+
+def test_search_for_a_slot_has_no_token(cluster: FakeCluster, client: Client) -> None:
+    cluster.script("Acquire", HELD)
+    with client.hold_shared("s"), client.hold_slot("t", 2):
+        assert [read.after_token for read in cluster.requests("List")] == [0, 0]
+
+
+def test_minimum_of_an_exclusive_hold_warns_once_for_each_client(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    for name in "s", "t":
+        with MemoryCluster.isolated().client() as client:
+            with pytest.raises(InvalidArgumentError):
+                client.hold_exclusive("invalid", at_least=60, ttl=0)
+            client.hold("plain", at_least=60).acquire()
+            client.hold_exclusive("unlimited").acquire()
+            client.hold_exclusive(name, at_least=60).acquire().check()
+            client.hold_exclusive("second", at_least=60).acquire().check()
+    assert caplog.messages == [
+        f"the exclusive hold of {name} has a minimum hold, which blocks all shared holders for that"
+        " time, even if this process dies while it waits: put the minimum hold on a separate plain"
+        " lock, and take the exclusive side inside it"
+        for name in ("s", "t")
+    ]
+
+
+@both_sides
+def test_final_slash_warns_once(side: Side, caplog: pytest.LogCaptureFixture) -> None:
+    async def hold_each(client: Client) -> None:
+        for name in "a/b", "s/", "t/":
+            async with side.hold(client, name) as lease:
+                lease.check()
+
+    with MemoryCluster.isolated().client() as client:
+        with pytest.raises(InvalidArgumentError):
+            side.hold(client, "invalid/", ttl=0)
+        asyncio.run(hold_each(client))
+    assert caplog.messages == [
+        "the shared lock s/ ends with a slash, so it is a different lock from s: only access rules"
+        " need the slash"
+    ]
+
+
 def test_refusal_names_the_lowest_slot_holder_of_all_pages(
     cluster: FakeCluster, client: Client
 ) -> None:

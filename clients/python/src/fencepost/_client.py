@@ -133,6 +133,7 @@ class Client:
             wait: The seconds to wait in the queue if the lock is not free: up to 86,400.
             at_least: The seconds that the lock stays held after the block has started, even if it
                 ends earlier or the process crashes: 0.1 to 86,400. It raises a lower `ttl`.
+                It also outlasts an error, so retry failed work inside the block.
             at_most: The seconds after which the lease is lost. The lock is released 0.1 s later,
                 even if the block still runs. `Lease.move_at_most` moves this limit.
             timeout: Replaces the client's `timeout` for this hold. In an outage, entering fails
@@ -209,7 +210,7 @@ class Client:
         after an expiry. `at_least`, `owner` and `detach` are refused.
         """
         if at_least is not None:
-            reason = "a shared hold cannot prevent a second run; use `hold` or `hold_exclusive`"
+            reason = "a shared hold cannot prevent a second run; use `hold` on a separate lock"
             raise InvalidArgumentError("at_least", reason)
         wait = _validate.seconds("wait", wait, 0)
         limits = Limits.parse(None, at_most, timeout)
@@ -231,6 +232,9 @@ class Client:
         It waits for the earlier holders of both sides, and for shared callers that arrive while it
         queues behind another exclusive one. Later callers wait for it. A database refuses the
         earlier holders once this one has committed a fenced transaction there.
+
+        Avoid `at_least`, which blocks all shared holders for that time, even if this process dies
+        while it waits. Give it to a separate `hold`, and take the exclusive side inside that.
         """
         wait = _validate.seconds("wait", wait, 0)
         limits = Limits.parse(at_least, at_most, timeout)

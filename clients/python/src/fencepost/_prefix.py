@@ -23,8 +23,10 @@ class Listing(NamedTuple):
     header: pb.ResponseHeader  # of the first page
 
 
-async def list_grants(calls: Calls, prefix: str, page_budget: Callable[[], Budget]) -> Listing:
-    request = pb.ListRequest(prefix=prefix, page_size=_PAGE_SIZE)
+async def list_grants(
+    calls: Calls, prefix: str, page_budget: Callable[[], Budget], after_token: int = 0
+) -> Listing:
+    request = pb.ListRequest(prefix=prefix, page_size=_PAGE_SIZE, after_token=after_token)
     pages: list[pb.ListResponse] = []
     while not pages or request.page_token:
         page, _ = await calls.call(lambda: request, page_budget())

@@ -71,7 +71,14 @@ class Runtime:
         self._transport = transport
         self._listener = listener
         self._workers: dict[int, _Worker] = {}
+        self._warned: dict[str, object] = {}
         self._closed = False
+
+    def warn_once(self, message: str, *values: object) -> None:
+        """Logs a warning, unless this client has logged the same message with any values."""
+        this_call = object()
+        if self._warned.setdefault(message, this_call) is this_call:
+            _threads.warn(message, *values)
 
     def start(self, operation: Operation[Any]) -> None:
         _threads.require_real_threads()

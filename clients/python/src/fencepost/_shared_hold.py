@@ -13,6 +13,15 @@ from ._shared_holding import ExclusiveHolding, SharedHolding
 from ._shared_names import SharedNames
 
 _ORDER = "because a resumed lock has a new token, and so loses its position in the order"
+_MINIMUM = (
+    "the exclusive hold of %s has a minimum hold, which blocks all shared holders for that time,"
+    " even if this process dies while it waits: put the minimum hold on a separate plain lock, and"
+    " take the exclusive side inside it"
+)
+_FINAL_SLASH = (
+    "the shared lock %s ends with a slash, so it is a different lock from %s: only access rules"
+    " need the slash"
+)
 
 
 class _SideHold(BaseHold[T]):
@@ -29,6 +38,10 @@ class _SideHold(BaseHold[T]):
         if owner is not None:
             raise InvalidArgumentError("owner", f"a shared lock cannot have one, {_ORDER}")
         super().__init__(client, name, ttl, wait, limits)
+        if limits.at_least:  # The shared side has refused it.
+            self._runtime.warn_once(_MINIMUM, name)
+        if name.endswith("/"):
+            self._runtime.warn_once(_FINAL_SLASH, name, name.rstrip("/"))
 
     def _detaching(self, keep: Duration) -> NoReturn:
         raise InvalidArgumentError("lease", f"a shared lock cannot be detached, {_ORDER}")

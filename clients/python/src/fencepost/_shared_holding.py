@@ -41,7 +41,9 @@ class _SideHolding(Holding):
     async def _take_own_side(self, services: Services) -> Grant: ...
 
     @abstractmethod
-    async def _read_other_side(self, calls: Calls, budget: Callable[[], Budget]) -> Listing: ...
+    async def _read_other_side(
+        self, calls: Calls, budget: Callable[[], Budget], after_token: int = 0
+    ) -> Listing: ...
 
     async def work(self, services: Services) -> None:
         while not self._grants:
@@ -63,7 +65,10 @@ class _SideHolding(Holding):
     async def _await_turn(self, services: Services, grant: Grant) -> None:
         calls = services.calls
         budget = partial(self._read_budget, calls)
-        earlier = EarlierGrants(grant, await self._read_other_side(calls, budget))
+        # The first read need only be as new as the grant, which saves the leader a round trip.
+        # The later ones look for ends, which a deposed leader would never show.
+        first = await self._read_other_side(calls, budget, after_token=grant.fence.token)
+        earlier = EarlierGrants(grant, first)
         if earlier.held and self._remaining_wait():
             read = partial(self._read_other_side, calls, lambda: Budget(math.inf))
             with earlier.following(services, self._lock.prefix, read):
@@ -103,9 +108,11 @@ class _SideHolding(Holding):
         with self._naming_the_rule("hold"):
             return await self._take(services, resource, wait)
 
-    async def _list_slots(self, calls: Calls, budget: Callable[[], Budget]) -> Listing:
+    async def _list_slots(
+        self, calls: Calls, budget: Callable[[], Budget], after_token: int = 0
+    ) -> Listing:
         with self._naming_the_rule("read"):
-            grants, header = await list_grants(calls, self._lock.slot_prefix, budget)
+            grants, header = await list_grants(calls, self._lock.slot_prefix, budget, after_token)
         slots = set(self._lock.slots)
         return Listing([grant for grant in grants if grant.resource in slots], header)
 
@@ -148,8 +155,10 @@ class SharedHolding(_SideHolding):
         with self._naming_the_rule("hold"):
             return self._keep(await self._acquire(part))
 
-    async def _read_other_side(self, calls: Calls, budget: Callable[[], Budget]) -> Listing:
-        request = InspectRequest(resource=self._lock.exclusive)
+    async def _read_other_side(
+        self, calls: Calls, budget: Callable[[], Budget], after_token: int = 0
+    ) -> Listing:
+        request = InspectRequest(resource=self._lock.exclusive, after_token=after_token)
         with self._naming_the_rule("read"):
             state, _ = await calls.call(lambda: request, budget())
         return Listing([state.grant] if state.HasField("grant") else [], state.header)
@@ -159,8 +168,10 @@ class ExclusiveHolding(_SideHolding):
     async def _take_own_side(self, services: Services) -> Grant:
         return await self._queue_for(services, self._lock.exclusive, self._remaining_wait())
 
-    async def _read_other_side(self, calls: Calls, budget: Callable[[], Budget]) -> Listing:
-        return await self._list_slots(calls, budget)
+    async def _read_other_side(
+        self, calls: Calls, budget: Callable[[], Budget], after_token: int = 0
+    ) -> Listing:
+        return await self._list_slots(calls, budget, after_token)
 
 
 async def _while_held(grant: Grant, work: Coroutine[object, None, None]) -> None:

@@ -324,12 +324,14 @@ class TicketRefused(_message.Message):
     def __init__(self, how: _Optional[_Union[EndedHow, str]] = ...) -> None: ...
 
 class InspectRequest(_message.Message):
-    __slots__ = ("resource", "holder")
+    __slots__ = ("resource", "holder", "after_token")
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
+    AFTER_TOKEN_FIELD_NUMBER: _ClassVar[int]
     resource: str
     holder: str
-    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ...) -> None: ...
+    after_token: int
+    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., after_token: _Optional[int] = ...) -> None: ...
 
 class InspectResponse(_message.Message):
     __slots__ = ("header", "grant", "queue", "position")
@@ -364,14 +366,16 @@ class Grant(_message.Message):
     def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., renewals: _Optional[int] = ..., granted_at_unix_ms: _Optional[int] = ..., expires_at_unix_ms: _Optional[int] = ...) -> None: ...
 
 class ListRequest(_message.Message):
-    __slots__ = ("prefix", "page_size", "page_token")
+    __slots__ = ("prefix", "page_size", "page_token", "after_token")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    AFTER_TOKEN_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     page_size: int
     page_token: str
-    def __init__(self, prefix: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    after_token: int
+    def __init__(self, prefix: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., after_token: _Optional[int] = ...) -> None: ...
 
 class ListResponse(_message.Message):
     __slots__ = ("header", "grants", "next_page_token")

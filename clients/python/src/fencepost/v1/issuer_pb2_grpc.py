@@ -109,16 +109,16 @@ class IssuerServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Inspect(self, request, context):
-        """Returns the current grant of a resource. Linearizable: it reflects every grant acknowledged before the
-        call.
+        """Returns the current grant of a resource. Without after_token, it is linearizable: it reflects every grant
+        acknowledged before the call.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def List(self, request, context):
-        """Lists the live grants of resources with a given prefix, in byte order of their names, in pages. Each page
-        is linearizable, but different pages may show different moments.
+        """Lists the live grants of resources with a given prefix, in byte order of their names, in pages. Without
+        after_token, each page is linearizable, but different pages may show different moments.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
