@@ -2,10 +2,13 @@
 
 import socket
 import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any
 
 import grpc
 import pytest
-from fake_cluster import PATIENCE, FakeNode, eventually, fail, hang
+from fake_cluster import PATIENCE, FakeCluster, FakeNode, eventually, fail, hang
 
 from fencepost import CallFailedError, Client, _router
 
@@ -144,6 +147,35 @@ def test_name_of_two_clusters_is_refused_until_it_changes(cluster, client, dns):
     assert "different clusters" in failure(client)
     dns.nodes = cluster.nodes[1:]
     eventually(lambda: not failure(client))
+
+
+@pytest.mark.parametrize("is_first_call", [False, True])
+def test_pinned_client_outlasts_another_cluster_at_all_addresses_of_a_name(
+    cluster: FakeCluster, dns: Dns, background: Callable[..., Future[Any]], is_first_call: bool
+) -> None:
+    with Client(dns.endpoint, cluster_id="a" * 32, timeout=PATIENCE) as client:
+        if not is_first_call:
+            client.inspect("r")
+        for node in cluster.nodes:
+            node.cluster_id = "b" * 32
+        inspected = background(client.inspect, "r")
+        cluster.await_calls("Status", 12)
+        assert not inspected.done()
+        for node in cluster.nodes:
+            node.cluster_id = "a" * 32
+        inspected.result(PATIENCE)
+
+
+def test_pinned_client_sends_no_new_work_to_a_foreign_address_of_a_name(
+    cluster: FakeCluster, dns: Dns
+) -> None:
+    with Client(dns.endpoint, cluster_id="a" * 32, timeout=PATIENCE) as client:
+        taken = answering(cluster, client)
+        taken.cluster_id = "b" * 32
+        assert answering(cluster, client) is not taken
+        cluster.script("Acquire", *[fail("UNAVAILABLE")] * 6)
+        with client.hold("r"):
+            assert taken not in {call.node for call in cluster.calls["Acquire"]}
 
 
 def test_failure_reloads_the_credentials(cluster, dns, tmp_path, monkeypatch):

@@ -21,6 +21,7 @@ from ._router import Router
 from ._settings import Settings
 from ._slow_node import RetryBudget
 from ._threads import warn
+from .v1.cluster_pb2 import StatusRequest
 from .v1.guard_pb2 import AdmitRequest
 from .v1.issuer_pb2 import (
     AcquireRequest,
@@ -259,9 +260,12 @@ class Calls:
         while True:
             node, credentials, sent = None, self._router.credentials, _clock.monotonic()
             try:
+                timeout = ATTEMPT_SECONDS * backoff.timeout_scale
                 if self.cluster.needs_verification(not follows_acquire):
-                    await self._verify(ATTEMPT_SECONDS * backoff.timeout_scale, budget)
+                    await self._verify(timeout, budget)
                 node = self._router.choose(backoff)
+                if node.is_foreign and not follows_acquire:
+                    await self._require_own_cluster(node, min(timeout, budget.remaining()))
                 return await attempt(node, backoff)
             except AttemptError as error:
                 reloader = self._router.reloader
@@ -322,10 +326,7 @@ class Calls:
     def _accept(self, node: Node, attempt: int, response: Any) -> None:
         header = response.header  # Each access makes a new object.
         self._router.reject_if_reused(node, header, self.cluster.cluster_id)
-        # Any cluster may have taken over an outdated address. That is no conflict.
-        is_other = header.cluster_id != self.cluster.cluster_id
-        is_reused = is_other and self._router.is_outdated(node)
-        if is_reused or not self.cluster.accepts(node, header):
+        if not self.cluster.accepts(node, header, is_outdated=self._router.is_outdated(node)):
             raise other_cluster(node)
         self._router.record_response(node, attempt, header)
         self._members.on_response(header)
@@ -357,6 +358,16 @@ class Calls:
             raise AttemptError("no response", Code.DEADLINE_EXCEEDED)
         if error := done.pop().result():
             raise error
+
+    async def _require_own_cluster(self, node: Node, timeout: float) -> None:
+        """Asks a node that was in another cluster, where new work would leave a stray grant."""
+        try:
+            status = await node.connection().send(StatusRequest(), timeout)
+        except AttemptError as error:
+            if error.retryable:
+                raise
+            raise other_cluster(node) from None
+        self._accept(node, next(self._attempts), status)
 
     async def _while_alive(
         self,

@@ -4,7 +4,9 @@ Otherwise, two clients could acquire "the same" lock from different clusters.
 """
 
 import asyncio
+import math
 from collections.abc import Callable
+from contextlib import suppress
 
 from . import _clock
 from ._errors import CallFailedError
@@ -15,6 +17,8 @@ from .v1.issuer_pb2 import ResponseHeader
 
 # How long the other nodes may take after the first response. Later responses are still compared.
 _GRACE = 0.2
+# With a required cluster, a response of another one refuses new work for so long without a check.
+_CONFLICT_SECONDS = 1.0
 _TOKENS_PER_TERM = 1 << 16
 _PINNED_ADVICE = (
     '; if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md'
@@ -42,6 +46,7 @@ class KnownCluster:
         self._on_replaced = on_replaced
         self._on_status = on_status  # gets only those of the known cluster
         self._strangers: dict[Node, str] = {}  # nodes that have answered with another cluster id
+        self._stranger_seen_at = -math.inf
         self._conflict = ""
         self._survey: asyncio.Task[None] | None = None
 
@@ -49,12 +54,16 @@ class KnownCluster:
         """With a required cluster, renewals and cleanup continue despite a conflict."""
         return not self.verified and (is_new_work or not self._required_id)
 
-    def accepts(self, node: Node, header: ResponseHeader) -> bool:
-        """Returns whether a response is from the known cluster. If not, `verify` must decide."""
+    def accepts(self, node: Node, header: ResponseHeader, *, is_outdated: bool = False) -> bool:
+        """Returns whether a response is from the known cluster. If not, `verify` must decide.
+
+        But any cluster may have taken over an outdated address, so that is no conflict.
+        """
         node.is_foreign = bool(self._required_id) and header.cluster_id != self._required_id
         if header.cluster_id != self.cluster_id:
-            self._strangers[node] = header.cluster_id
-            self.verified = False
+            if not is_outdated:
+                self._strangers[node] = header.cluster_id
+                self._stranger_seen_at, self.verified = _clock.monotonic(), False
             return False
         self.applied_index = max(self.applied_index, header.applied_index)
         return True
@@ -62,11 +71,14 @@ class KnownCluster:
     async def verify(self, router: Router, timeout: float) -> tuple[Node, ResponseHeader]:
         """Returns a node of the cluster, and its header.
 
-        A conflict between clusters lasts until one of their addresses is no longer in DNS.
+        A conflict between clusters lasts until one of their addresses is no longer in DNS. With a
+        required cluster, it also ends when no endpoint answers for another one.
         """
         router.refresh()
         if any(node.closed for node in self._strangers):
             self._strangers, self._conflict = {}, ""
+        if self._required_id and _clock.monotonic() >= self._stranger_seen_at + _CONFLICT_SECONDS:
+            await self._recheck_strangers(timeout)
         if self._conflict:
             raise CallFailedError(self._conflict)
         # At the first contact, no later response can change the choice of a required cluster.
@@ -105,6 +117,24 @@ class KnownCluster:
         for each, own_status in own.items():
             self._on_status(each, own_status)
         return node, status.header
+
+    async def _recheck_strangers(self, timeout: float) -> None:
+        """Forgets the nodes that no longer answer for another cluster. Returns once one does."""
+
+        async def is_stranger(node: Node) -> bool:
+            with suppress(AttemptError):
+                status = await node.connection().send(StatusRequest(), timeout, is_urgent=True)
+                if not self.accepts(node, status.header):
+                    return True
+            self._strangers.pop(node, None)
+            self._conflict = ""  # If other strangers remain, `verify` reports only those.
+            return False
+
+        # An address from DNS causes no conflict, so no call needs to wait for it.
+        configured = [node for node in self._strangers if node.address == node.endpoint]
+        for answer in asyncio.as_completed([is_stranger(node) for node in configured]):
+            if await answer:
+                return
 
     def _problem(self, status: StatusResponse) -> str | None:
         """Returns why the client cannot simply continue with the cluster of `status`."""
