@@ -82,22 +82,23 @@ def test_stalls_add_up_from_a_given_time() -> None:
 
 
 @pytest.mark.parametrize(
-    ("error", "ending"),
+    ("error", "outcome"),
     [
         (AttemptError("", Code.UNAVAILABLE), "failed: check node-1"),
         (AttemptError("", Code.DEADLINE_EXCEEDED, {"effect": "unknown"}), "failed: check node-1"),
         (AttemptError("", Code.DEADLINE_EXCEEDED), "timed out, because of the stall or an outage"),
     ],
 )
-def test_loss_after_a_stall_names_it_and_the_last_failure(
-    client: Client, clock: Clock, error: AttemptError, ending: str
+def test_loss_after_a_stall_names_the_last_failure_first(
+    client: Client, clock: Clock, error: AttemptError, outcome: str
 ) -> None:
     lease = client.hold("r").acquire()
     apply_failure([lease._grant], error, "check node-1", _clock.now())
     clock.advance(42.1)
     message = message_of(lease)
-    assert "this process was stalled for 42.0 s" in message
-    assert message.endswith(f"GIL; use a longer TTL; also, the last renewal {ending}")
+    before, _, after = message.partition("this process was stalled for 42.0 s")
+    assert f"in time: the last renewal {outcome}; " in before
+    assert after.endswith("GIL; use a longer TTL")
 
 
 def test_loss_names_no_failure_that_is_outdated_or_after_the_deadline(
@@ -131,7 +132,7 @@ def test_renewals_after_a_stall_report_their_failures(
         eventually(lambda: "the cluster is unavailable; retrying: " in caplog.text)
         assert {record.threadName for record in caplog.records} == {"fencepost-log"}
         clock.advance(30)
-        assert re.search("stalled for .* failed: .*scripted failure", message_of(lease))
+        assert re.search("renewal failed: .*scripted failure.* stalled for", message_of(lease))
 
 
 def test_loss_in_an_outage_names_no_earlier_or_short_stall(

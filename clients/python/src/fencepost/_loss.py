@@ -35,13 +35,14 @@ def not_renewed(failure: RenewalFailure | None, stall: float, ttl: float) -> Los
     message = "no renewal was acknowledged in time"
     if stall < ttl / 3:
         return Loss("not_renewed", f"{message}: {failure.message}" if failure else message)
-    message += (
-        f": this process was stalled for {stall:.1f} s; it may have been paused or suspended, short"
+    # The failure comes first, because a longer TTL does not help if the node is dead.
+    causes = (
+        f"this process was stalled for {stall:.1f} s; it may have been paused or suspended, short"
         " of CPU time, collecting garbage, or in long calls that keep the GIL; use a longer TTL"
     )
     if failure and failure.is_unanswered:
         # A stall makes calls to healthy nodes time out, so advice about endpoints would mislead.
-        message += "; also, the last renewal timed out, because of the stall or an outage"
+        causes = f"the last renewal timed out, because of the stall or an outage; {causes}"
     elif failure:
-        message += f"; also, the last renewal failed: {failure.message}"
-    return Loss("not_renewed", message)
+        causes = f"the last renewal failed: {failure.message}; also, {causes}"
+    return Loss("not_renewed", f"{message}: {causes}")
