@@ -11,8 +11,10 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from celery import Celery
-from conftest import PACKAGE, eventually
+from celery import Celery, Task
+from celery.contrib.testing.worker import start_worker
+from conftest import PACKAGE, PATIENCE, eventually
+from pages import python_block
 
 import fencepost
 from fencepost.guard import RowNotFoundError, StaleTokenError
@@ -100,6 +102,35 @@ def test_stuck_job_does_not_keep_the_only_worker(
         AT_MOST="5",
     )
     eventually(lambda: re.search(r", \d+\]", calls.read_text()))
+
+
+@pytest.mark.parametrize("source", ["README.md", "examples/celery_job.py"])
+def test_job_that_fails_once_reports_its_failure(source: str) -> None:
+    class RetryingTask(Task):
+        """The application retries all its tasks, unless one turns that off."""
+
+        autoretry_for = (ConnectionError,)
+        default_retry_delay = 0
+
+    app = Celery(broker="memory://", backend="cache+memory://", task_cls=RetryingTask)
+    app.conf.update(task_acks_late=True, broker_transport_options={"polling_interval": 0.05})
+    page, work = PACKAGE / source, mock.Mock(side_effect=[ConnectionError("it restarts"), None])
+    code = python_block(page, "@app.task") if page.suffix == ".md" else page.read_text()
+    with MemoryCluster.isolated().client() as client:
+        names = {"__name__": page.stem, "app": app, "client": client}
+        names |= {"write_report": work, "print": work}
+        with (
+            mock.patch("celery.Celery", return_value=app),
+            mock.patch("fencepost.Client", return_value=client),
+        ):
+            exec(code, names)
+        report = names["report"]
+        with start_worker(app, perform_ping_check=False, shutdown_timeout=PATIENCE):
+            with pytest.raises(ConnectionError, match="it restarts"):
+                report.delay().get(PATIENCE)
+            assert work.call_count == 1
+    # The redelivery after a crash would be skipped too.
+    assert not report.acks_late
 
 
 @pytest.mark.parametrize(

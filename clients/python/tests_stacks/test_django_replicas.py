@@ -130,15 +130,47 @@ def test_router_that_relates_only_within_an_alias_keeps_working(post: Any, route
 
 
 @pytest.mark.parametrize(("route", "expected"), [(None, "other"), ("other", "default")])
-def test_read_without_a_route_follows_only_an_object_of_using(
+def test_relation_without_a_route_follows_only_an_object_of_using(
     post: Any, routes: Any, route: str | None, expected: str
 ) -> None:
     routes.db_for_read = lambda kind, **_: route if kind is Post else None
     post = Post.objects.get() if route else Post.objects.using("other").get()
     with fenced(fence(5)):
         assert post.topic._state.db == expected
-        post.refresh_from_db()
-    assert post._state.db == expected
+
+
+RELOADS: dict[str, Callable[[Any], object]] = {
+    "all fields": lambda account: account.refresh_from_db(),
+    "one field": lambda account: account.refresh_from_db(fields=["balance"]),
+    "async": lambda account: async_to_sync(account.arefresh_from_db)(),
+    "deferred": lambda account: delattr(account, "balance"),
+}
+
+
+@pytest.mark.parametrize("reload", RELOADS)
+@pytest.mark.parametrize("kind", [Account, model("Reloaded", Account, proxy=True)])
+def test_object_of_using_is_reloaded_from_the_fenced_database(
+    db: Database, routes: Any, logged: Logged, kind: Any, reload: str
+) -> None:
+    routes.db_for_read.return_value = None
+    for token in (5, 6):
+        account = kind.objects.using("other").get(pk=1)
+        with fenced(fence(token)):
+            RELOADS[reload](account)
+            account.balance += 10
+            account.save()
+    assert (db.balance(), logged()) == (20, [])
+
+
+@pytest.mark.parametrize("reason", ["unfenced", "using", "unmanaged", "no writes"])
+def test_reload_outside_the_conditions_keeps_its_route(routes: Any, reason: str) -> None:
+    routes.db_for_read.return_value = None
+    if reason == "no writes":
+        routes.db_for_write.return_value = None
+    account = (Unmanaged if reason == "unmanaged" else Account).objects.using("other").get(pk=1)
+    with fenced(fence(5), unfenced=["other"] if reason == "unfenced" else []):
+        account.refresh_from_db(using="other" if reason == "using" else None)
+    assert account._state.db == "other"
 
 
 def test_database_of_another_vendor_keeps_its_reads(monkeypatch: pytest.MonkeyPatch) -> None:

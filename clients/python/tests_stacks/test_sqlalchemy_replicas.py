@@ -43,6 +43,38 @@ def test_documented_session_loses_no_update(
     assert (db.balance(), logged()) == (30, [])
 
 
+def test_documented_session_uses_the_connection_that_it_is_bound_to(
+    db: Database, other: Database
+) -> None:
+    primary = db.engine(poolclass=NullPool)
+    kind = routing_session(primary, other.engine(poolclass=NullPool))
+    for token in (5, 6):
+        with fenced(primary, fence(token)) as connection, kind(bind=connection) as session:
+            assert session.connection() is connection
+        with fenced(primary, fence(token)) as connection, kind(bind=connection) as session:
+            session.get(Account, 1).balance += 10
+            session.commit()
+    assert db.balance() == 20
+
+
+@pytest.mark.anyio
+async def test_documented_session_uses_its_asynchronous_connection(
+    db: Database, other: Database
+) -> None:
+    primary, replica = (each.async_engine(poolclass=NullPool) for each in (db, other))
+    kind = routing_session(primary.sync_engine, replica.sync_engine)
+    db.deposit(fence(5))
+    async with (
+        fenced(primary, fence(6)) as connection,
+        AsyncSession(connection, sync_session_class=kind) as session,
+    ):
+        account: Any = await session.get(Account, 1)
+        assert account.balance == 10
+        account.balance += 10
+        await session.commit()
+    assert db.balance() == 20
+
+
 @pytest.mark.anyio
 async def test_documented_session_works_with_asyncio(
     db: Database, other: Database, logged: Logged

@@ -77,7 +77,7 @@ class _Router:
             # A router may raise an error to forbid writes. The read then keeps its route.
             with suppress(Exception), _setting("is_asking", True, False):
                 if (
-                    (chosen or not _came_from_using(hints.get("instance")))
+                    (chosen or not _is_relation_of_using(model, hints.get("instance")))
                     and connections[reader].vendor == connections[alias].vendor
                     and _has_table(alias, model)
                     and _ask("db_for_write", model, **hints) == alias
@@ -117,9 +117,14 @@ def _ask(method: str, model: Any, /, **hints: Any) -> str | None:
     return next(filter(None, (route(model, **hints) for route in methods)), None)
 
 
-def _came_from_using(instance: Any) -> bool:
-    """Returns whether an object is from another database than the routers choose for its model."""
-    if instance is None or not instance._state.db:
+def _is_relation_of_using(model: Any, instance: Any) -> bool:
+    """Returns whether a read follows a relation of an object that `.using()` has loaded.
+
+    Such an object is from another database than the routers choose for its model.
+    """
+    # `refresh_from_db` and deferred fields read the object's own model. A relation to the same
+    # model has the same hints, and is redirected too: a stale refresh would lose an update.
+    if instance is None or not instance._state.db or instance.__class__ is model:
         return False
     return bool(instance._state.db != router.db_for_read(instance.__class__))
 
