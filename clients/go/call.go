@@ -160,13 +160,12 @@ func (a *attempts) route(ctx context.Context, send sendFunc) (result response, e
 	}
 	preferred, answers := c.router.current.Load(), c.router.answers.Load()
 	a.node = cmp.Or(a.node, preferred)
-	if result, err = a.send(ctx, send); err == nil {
-		c.cluster.noteOrigin(a.node, result.GetHeader())
-		if c.router.mayBeReused(a.node) && !c.router.members.isOwnCluster(result.GetHeader()) {
-			err = errOtherCluster
-		} else if err = c.router.members.checkOrigin(a.node, result.GetHeader()); err == nil {
-			err = c.cluster.observe(result.GetHeader())
-		}
+	if !a.options.followsAcquire && a.node.foreignID.Load() != nil {
+		// New work could leave a stray grant in the other cluster.
+		c.cluster.askOrigin(a.node)
+		err = errOtherCluster
+	} else if result, err = a.send(ctx, send); err == nil {
+		err = c.cluster.accept(a.node, result.GetHeader())
 	} else if !isRetryable(err) && (a.node.foreignID.Load() != nil || c.router.mayBeReused(a.node)) {
 		err = errOtherCluster // A refusal has no header, and says nothing about the known cluster.
 	}

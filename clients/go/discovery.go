@@ -27,12 +27,13 @@ type knownCluster struct {
 	pinned     string // the id in the configuration, if any
 	onReplaced func()
 	verifying  chan struct{} // a mutex whose wait can be cancelled
+	conflict   conflict      // only with a pinned cluster
 
 	mu                      sync.Mutex
 	id, issuer              string // empty until the first verification
 	appliedIndex, lastToken uint64
 	verified                bool      // false again when another cluster answers
-	disputed                bool      // another cluster has answered the first survey, after the grace
+	disputed                bool      // without a pin, another cluster has answered the first survey, after the grace
 	doubtedAt               time.Time // when another cluster ended the verification
 }
 
@@ -52,6 +53,30 @@ func (c *knownCluster) observeToken(token uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lastToken = max(c.lastToken, token)
+}
+
+// accept records the response of a node. It fails unless the client may use it.
+func (c *knownCluster) accept(n *node, header *pb.ResponseHeader) error {
+	c.noteOrigin(n, header)
+	if c.router.mayBeReused(n) && !c.router.members.isOwnCluster(header) {
+		return errOtherCluster
+	}
+	if err := c.router.members.checkOrigin(n, header); err != nil {
+		return err
+	}
+	return c.observe(header)
+}
+
+// askOrigin asks a node of another cluster in the background, so that later attempts can use it if it has returned.
+func (c *knownCluster) askOrigin(n *node) {
+	if !n.originAskedAt.markUnlessWithin(conflictCheckInterval) {
+		return
+	}
+	go func() {
+		if state, err := n.status(c.router.open, attemptTimeout, false); err == nil {
+			_ = c.accept(n, state.Header) // Later attempts act on what it records.
+		}
+	}()
 }
 
 // observe records the header of a response. It fails unless the node belongs to the cluster.
@@ -106,7 +131,7 @@ func (c *knownCluster) state() (id string, verified, disputed bool) {
 // verify succeeds if the client knows which cluster to use. It asks the endpoints before the first
 // call, and after another cluster has answered.
 func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration) error {
-	if _, verified, _ := c.state(); verified {
+	if _, verified, _ := c.state(); verified && c.conflict.err() == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -117,11 +142,14 @@ func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration)
 	case <-ctx.Done():
 		return errNoAnswer
 	}
+	if err := c.conflict.check(ctx, c.askAgain); err != nil {
+		return err
+	}
 	known, verified, disputed := c.state()
 	if verified {
 		return nil
 	}
-	answers := c.survey(timeout, known != "") // Only a known cluster can have leases of this client.
+	answers := c.survey(timeout, known != "", nil) // Only a known cluster can have leases of this client.
 	var members []answer
 	defer func() { go c.drain(members, answers, known == "") }()
 
@@ -161,6 +189,37 @@ func (c *knownCluster) verify(ctx context.Context, limit, timeout time.Duration)
 	}
 }
 
+// askAgain prolongs the conflict if one of its nodes still answers for another cluster, and returns the others.
+func (c *knownCluster) askAgain(nodes []*node) []*node {
+	recently := time.Now().Add(-lookupAgeAfterFailure)
+	var foreign []answer
+	for a := range c.survey(attemptTimeout, false, nodes) {
+		if a.err == nil && a.Header.ClusterId != c.pinned {
+			foreign = append(foreign, a)
+		}
+	}
+	// The survey has waited for the lookups, so it is known by now whether an address still belongs to its endpoint.
+	for _, a := range foreign {
+		if a.node.isListedSince(recently) {
+			c.noteConflict(a)
+			nodes = slices.DeleteFunc(nodes, func(n *node) bool { return n == a.node })
+		}
+	}
+	return nodes
+}
+
+// noteConflict begins a conflict if the answer is from another cluster than the pinned one.
+func (c *knownCluster) noteConflict(a answer) {
+	if c.pinned != "" && a.Header.ClusterId != c.pinned {
+		c.conflict.add(a.node, c.differentClusters(a, c.pinned))
+	}
+}
+
+func (c *knownCluster) differentClusters(a answer, id string) error {
+	return status.Errorf(codes.FailedPrecondition, "different clusters: %v belongs to cluster %s, not to %s%s",
+		a.node, a.Header.ClusterId, id, c.adviceFor(a.node))
+}
+
 // isConfirmed reports whether a node of another cluster counts. At an outdated address, it does not.
 func (c *knownCluster) isConfirmed(n *node) bool {
 	c.mu.Lock()
@@ -180,12 +239,15 @@ type answer struct {
 	err  error
 }
 
-// survey asks all nodes, and closes the channel after the last answer. It waits for running
-// lookups, because they may lead to the known cluster.
-func (c *knownCluster) survey(timeout time.Duration, isUrgent bool) <-chan answer {
+// survey asks only these nodes, or all if that is nil, and closes the channel after the last answer. It waits
+// for running lookups, because they may lead to the known cluster.
+func (c *knownCluster) survey(timeout time.Duration, isUrgent bool, only []*node) <-chan answer {
 	answers := make(chan answer)
 	var group waitGroup
 	ask := func(n *node) {
+		if only != nil && !slices.Contains(only, n) {
+			return
+		}
 		state, err := n.status(c.router.open, timeout, isUrgent)
 		c.noteOrigin(n, state.GetHeader())
 		if err = cmp.Or(err, checkMember(state.GetHeader()), c.router.members.checkOrigin(n, state.GetHeader())); err != nil {
@@ -222,8 +284,11 @@ func (c *knownCluster) drain(early []answer, answers <-chan answer, first bool) 
 		if a.err == nil {
 			c.router.members.observe(a.node.endpoint, a.StatusResponse)
 		}
+		if first && a.err == nil {
+			c.noteConflict(a)
+		}
 		c.mu.Lock()
-		if first && a.err == nil && c.id != "" && a.Header.ClusterId != c.id {
+		if first && a.err == nil && c.pinned == "" && c.id != "" && a.Header.ClusterId != c.id {
 			c.verified, c.disputed = false, true
 		}
 		c.mu.Unlock()
@@ -254,11 +319,13 @@ func surveyError(failures []error) error {
 func (c *knownCluster) decide(members []answer) error {
 	first := members[0].Header
 	id := cmp.Or(c.pinned, first.ClusterId)
+	for _, m := range members {
+		c.noteConflict(m)
+	}
 	var tokensAbove uint64
 	for _, m := range members {
 		if m.Header.ClusterId != id {
-			return status.Errorf(codes.FailedPrecondition, "different clusters: %v belongs to cluster %s, not to %s%s",
-				m.node, m.Header.ClusterId, id, c.adviceFor(m.node))
+			return c.differentClusters(m, id)
 		}
 		if m.Floor != 0 || m.LastToken != 0 {
 			tokensAbove = max(tokensAbove, m.Floor+m.Term*tokensPerTerm)

@@ -29,6 +29,7 @@ type node struct {
 	pace              pace
 	urgency           chan struct{}          // has a value if an urgent attempt has begun since the race last looked
 	foreignID         atomic.Pointer[string] // nil unless its last response was from another cluster than the pinned one
+	originAskedAt     recent                 // when new work last asked whether that is still so
 
 	// The client uses a node that it has learned from the members only while it is approved.
 	isLearned  bool

@@ -114,6 +114,10 @@ export class Calls implements Transport {
         }
         signal?.throwIfAborted();
         const node = retries.chooseNode();
+        if (this.cluster.mustSkip(node, method.name)) {
+          attempt = retries.startAttempt(attemptMs, node);
+          throw this.cluster.skip(node);
+        }
         // If this throws, nothing was sent.
         const message = request();
         attempt = retries.startAttempt(attemptMs, node);

@@ -1,6 +1,7 @@
 import { status } from "@grpc/grpc-js";
 
-import { abortable, after, sleep } from "./clock.js";
+import { abortable, after, nowMs, sleep } from "./clock.js";
+import type { SendOptions } from "./connection.js";
 import { CallFailedError, ClientClosedError } from "./errors.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
@@ -10,6 +11,8 @@ import { isRetryable, StatusError } from "./status.js";
 
 /** How long the other endpoints may take after the first has answered. */
 const GRACE_MS = 200;
+/** With a required cluster, how long a response of another one counts, before new work asks its node again. */
+const RECHECK_MS = 1000;
 /** Each Raft term adds 2^16 to the tokens. */
 const TOKEN_TERM_SHIFT = 16n;
 const TWO_CLUSTERS = "the endpoints belong to different clusters";
@@ -17,6 +20,13 @@ const PIN_ADVICE = 'if the cluster was formed anew, see "Pinned applications" in
 const AFTER_ACQUIRE = [Issuer.method.renew.name, Issuer.method.release.name, Issuer.method.withdraw.name];
 
 export type NodeStatus = StatusResponse & { header: ResponseHeader; node: Node };
+
+interface Conflict {
+  error: CallFailedError;
+  answers: NodeStatus[];
+  /** By `nowMs`. */
+  seenAt: number;
+}
 
 /**
  * The cluster that a client belongs to.
@@ -31,8 +41,11 @@ export class KnownCluster {
   appliedIndex = 0n;
   #verified = false;
   #lastToken = 0n;
-  /** `verify` fails until the address of one of these nodes is no longer in DNS. */
-  #conflict?: { error: CallFailedError; answers: NodeStatus[] };
+  /**
+   * With a required cluster, `verify` fails while one of these nodes answers for another. Otherwise it fails until the
+   * address of one of them is no longer in DNS.
+   */
+  #conflict?: Conflict | undefined;
   #survey?: AbortController;
 
   constructor(
@@ -44,6 +57,24 @@ export class KnownCluster {
   /** Whether a call must `verify` first. With a required cluster, renewals and cleanup continue despite a conflict. */
   needsVerification(method: string): boolean {
     return !this.#verified && !(this.requiredId && this.id && AFTER_ACQUIRE.includes(method));
+  }
+
+  /** Whether the call is new work, which could leave a stray grant in the other cluster that last answered there. */
+  mustSkip(node: Node, method: string): boolean {
+    return node.foreignId !== undefined && !AFTER_ACQUIRE.includes(method);
+  }
+
+  /** Returns the error of such an attempt. It asks the node in the background, so that later ones can use it again. */
+  skip(node: Node): StatusError {
+    if (nowMs() - node.originAskedAt >= RECHECK_MS) {
+      node.originAskedAt = nowMs();
+      node
+        .attempt(Cluster.method.status, {}, { timeoutMs: RECHECK_MS, isBackground: true, isNewWork: true })
+        .then(({ header }) => this.observe(node, header))
+        .catch(() => {});
+    }
+    const message = this.withAdvice(`${node.label} belongs to cluster ${node.foreignId}`);
+    return new StatusError(message, status.UNAVAILABLE, undefined, false);
   }
 
   /** Learns from a response. Throws a retryable error if it does not come from the known cluster. */
@@ -67,9 +98,10 @@ export class KnownCluster {
   /** Asks all nodes but the outdated ones for their cluster, and returns the first response. */
   async verify(timeoutMs: number): Promise<NodeStatus> {
     this.router.refresh();
-    if (this.#conflict?.answers.every(({ node }) => !node.closed)) throw this.#conflict.error;
+    if (!this.requiredId && this.#conflict?.answers.every(({ node }) => !node.closed)) throw this.#conflict.error;
     const expected = this.id || this.requiredId;
-    const all = await this.#askAll(timeoutMs, expected);
+    const lasting = this.requiredId && this.#conflict ? await this.#recheck(this.#conflict, timeoutMs) : undefined;
+    const all = lasting ?? (await this.#askAll(timeoutMs, expected));
     const own = all.filter(({ header }) => header.clusterId === expected);
     // An address from DNS may be out of date, and may now belong to another cluster.
     const mayPass = expected && all.every((answer) => own.includes(answer) || answer.node.address !== answer.node.name);
@@ -79,7 +111,7 @@ export class KnownCluster {
     const conflict = (problem: string) => {
       const message = this.withAdvice(describe(problem, answers) + (mayPass ? "; DNS may be out of date" : ""));
       if (mayPass) return new StatusError(message, status.UNAVAILABLE);
-      this.#conflict = { error: new CallFailedError(message), answers };
+      this.#conflict = { error: new CallFailedError(message), answers, seenAt: nowMs() };
       return this.#conflict.error;
     };
     if (answers.some((answer) => answer.header.clusterId !== clusterId)) throw conflict(TWO_CLUSTERS);
@@ -118,6 +150,28 @@ export class KnownCluster {
     this.#survey?.abort(new ClientClosedError());
   }
 
+  /** Returns the answers if one is still from another cluster, or else ends the conflict. Throws if it is recent. */
+  async #recheck({ error, answers, seenAt }: Conflict, timeoutMs: number): Promise<NodeStatus[] | undefined> {
+    if (nowMs() - seenAt < RECHECK_MS) throw error;
+    // As in `verify`, an address from DNS may only be out of date.
+    const isForeign = ({ node, header }: NodeStatus) =>
+      header.clusterId !== this.requiredId && node.address === node.name;
+    const results = await Promise.allSettled(
+      answers.map(async (old) => (isForeign(old) ? this.#readStatus(old.node, { timeoutMs, isNewWork: true }) : old)),
+    );
+    const current = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
+    if (current.some(isForeign)) return current;
+    this.#conflict = undefined;
+    return undefined;
+  }
+
+  async #readStatus(node: Node, options: SendOptions<StatusResponse>): Promise<NodeStatus> {
+    const response = await node.attempt(Cluster.method.status, {}, options);
+    assertMember(node, response.header);
+    this.#noteOrigin(node, response.header);
+    return { ...response, header: response.header, node };
+  }
+
   /** Returns at least one response. */
   async #askAll(timeoutMs: number, expected: string | undefined): Promise<NodeStatus[]> {
     const survey = (this.#survey = new AbortController());
@@ -131,10 +185,7 @@ export class KnownCluster {
       // The calls of the first survey outlast it, because a late response still reveals a second cluster.
       const signal = isFirst ? undefined : survey.signal;
       // After the first contact, renewals may be waiting for this.
-      const response = await node.attempt(Cluster.method.status, {}, { timeoutMs, signal, isNewWork: isFirst });
-      assertMember(node, response.header);
-      this.#noteOrigin(node, response.header);
-      const answer = { ...response, header: response.header, node };
+      const answer = await this.#readStatus(node, { timeoutMs, signal, isNewWork: isFirst });
       if (isFirst && survey.signal.aborted) this.#compareLate(answer, answers);
       return answer;
     };
@@ -173,14 +224,17 @@ export class KnownCluster {
   }
 
   #compareLate(late: NodeStatus, earlier: NodeStatus[]): void {
-    if (!this.id || late.header.clusterId === this.id) return;
+    const expected = this.id || this.requiredId;
+    if (!expected || late.header.clusterId === expected) return;
     // As in `verify`, an address from DNS may only be out of date.
     if (this.requiredId && late.node.address !== late.node.name) {
       this.router.avoid(late.node);
       return;
     }
-    const answers = [...earlier, late];
-    this.#conflict = { error: new CallFailedError(this.withAdvice(describe(TWO_CLUSTERS, answers))), answers };
+    // The conflict of a required cluster lasts until all late nodes have left it.
+    const answers = [...(this.requiredId && this.#conflict ? this.#conflict.answers : earlier), late];
+    const error = new CallFailedError(this.withAdvice(describe(TWO_CLUSTERS, answers)));
+    this.#conflict = { error, answers, seenAt: nowMs() };
     this.#verified = false;
   }
 }

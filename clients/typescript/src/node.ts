@@ -51,6 +51,8 @@ export const hostOf = (name: string) => name.replace(/^\[|\]?:\d+$/g, "");
 export class Node {
   /** The cluster of its last response, if another one is required. */
   foreignId: string | undefined;
+  /** When new work last asked whether that is still so, by `nowMs`. */
+  originAskedAt = -Infinity;
   /** Whether its name comes from the list of members, and not from the endpoints. */
   isLearned = false;
   /** When an attempt last failed here, by `nowMs`. */
