@@ -80,17 +80,18 @@ func describeEnd(ended *pb.Ended) (LossReason, error) {
 	return cmp.Or(lossReasons[ended.How], LossUnknown), fmt.Errorf("the grant has ended (%s)", how)
 }
 
-// describeLateRenewal explains a missed deadline. The failure of the last attempt may be nil.
+// describeLateRenewal explains a missed deadline. The failure of the last attempt may be nil. It comes before
+// a stall, because a longer TTL does not repair a node.
 func describeLateRenewal(ttl, stalled time.Duration, failure error) error {
 	const summary = "the lease was not renewed in time"
-	switch {
-	case stalled >= ttl/3:
-		return fmt.Errorf("%s: this process was stalled for %.1f s; it was probably paused or suspended, "+
-			"or had no CPU time or too little memory; use a longer TTL than %v%s", summary, stalled.Seconds(), ttl, describeFailureInStall(failure))
-	case failure != nil:
-		return fmt.Errorf("%s: %s", summary, status.Convert(failure).Message())
+	if stalled < ttl/3 {
+		if failure == nil {
+			return errors.New(summary)
+		}
+		return fmt.Errorf("%s: the last renewal failed: %s", summary, status.Convert(failure).Message())
 	}
-	return errors.New(summary)
+	return fmt.Errorf("%s: %sthis process was stalled for %.1f s; it was probably paused or suspended, "+
+		"or had no CPU time or too little memory; use a longer TTL than %v", summary, describeFailureInStall(failure), stalled.Seconds(), ttl)
 }
 
 // describeFailureInStall omits the node and the advice of a timeout, because a stall causes those at healthy nodes too.
@@ -99,7 +100,7 @@ func describeFailureInStall(failure error) string {
 	case failure == nil:
 		return ""
 	case status.Code(failure) == codes.DeadlineExceeded && errorInfo(failure) == nil:
-		return "; also, the last renewal timed out, because of the stall or an outage"
+		return "the last renewal timed out, because of the stall or an outage; also, "
 	}
-	return "; also, the last renewal failed: " + status.Convert(failure).Message()
+	return "the last renewal failed: " + status.Convert(failure).Message() + "; also, "
 }

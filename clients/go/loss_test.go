@@ -136,7 +136,7 @@ func (f *fake) stall(duration time.Duration) {
 	f.suspended.Add(int64(duration))
 }
 
-func TestLossAfterAStallNamesItAndTheLastFailure(t *testing.T) {
+func TestLossAfterAStallNamesTheLastFailureFirst(t *testing.T) {
 	for _, timerRunsFirst := range []bool{false, true} {
 		simulate(t, on("Renew", func(e *exchange) { e.fail(codes.Unavailable, nil) }), func(f *fake) {
 			err := f.run(func(context.Context, *Lease) error {
@@ -147,26 +147,32 @@ func TestLossAfterAStallNamesItAndTheLastFailure(t *testing.T) {
 				return nil
 			})
 			equal(f, reasonIn(err), LossNotRenewed)
-			f.wantText(err, "this process was stalled for 4.2 s")
-			f.wantText(err, "use a longer TTL than 3s; also, the last renewal failed: ")
-			f.wantText(err, "scripted")
+			f.wantText(err, "not renewed in time: the last renewal failed: node:")
+			f.wantText(err, "scripted; also, this process was stalled for 4.2 s")
+			f.wantText(err, "use a longer TTL than 3s")
 		})
 	}
 }
 
+func TestLossWithoutAStallNamesTheLastFailure(t *testing.T) {
+	simulate(t, on("Renew", func(e *exchange) { e.fail(codes.Unavailable, nil) }), func(f *fake) {
+		f.wantText(f.run(workFor(time.Minute)), "not renewed in time: the last renewal failed: node:")
+	})
+}
+
 func TestStallBlamesNoHealthyNode(t *testing.T) {
 	for _, c := range []struct {
-		name, ending string
+		name, before string
 		stallAfter   time.Duration
 		renewal      func(*exchange)
 	}{
-		{"a timeout", "timed out, because of the stall or an outage", 1600 * ms, (*exchange).hang},
-		{"an outdated failure", "TTL than 3s", 1600 * ms, func(e *exchange) {
+		{"a timeout", "the last renewal timed out, because of the stall or an outage; also, ", 1600 * ms, (*exchange).hang},
+		{"an outdated failure", "", 1600 * ms, func(e *exchange) {
 			if e.number == 1 {
 				e.fail(codes.Unavailable, nil)
 			}
 		}},
-		{"a failure after the deadline", "TTL than 3s", 1010 * ms, func(e *exchange) {
+		{"a failure after the deadline", "", 1010 * ms, func(e *exchange) {
 			e.delay(50 * ms)
 			e.fail(codes.Unavailable, nil)
 		}},
@@ -178,7 +184,7 @@ func TestStallBlamesNoHealthyNode(t *testing.T) {
 				<-ctx.Done()
 				return nil
 			})
-			if reasonIn(err) != LossNotRenewed || !strings.HasSuffix(err.Error(), c.ending) {
+			if reasonIn(err) != LossNotRenewed || !strings.Contains(err.Error(), "in time: "+c.before+"this process was stalled for") {
 				f.Errorf("%s: got %v", c.name, err)
 			}
 		})

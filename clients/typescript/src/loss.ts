@@ -33,21 +33,23 @@ export function lossIn(outcome: RenewOutcome["outcome"] | undefined): Loss | und
   return outcome?.case === "ended" ? endedAs(outcome.value.how) : undefined;
 }
 
-/** Returns the loss at the deadline, with a long stall and the last failure if there were any. */
+/** Returns the loss at the deadline. The last failure comes before a stall, because a longer TTL repairs no node. */
 export function notRenewed(ttlMs: number, stalledMs: number, renewalError: unknown): Loss {
-  const why = "its lease was not renewed in time";
-  if (stalledMs < ttlMs / 3) return { reason: "not_renewed", why, cause: renewalError };
+  const reason = "not_renewed";
+  const late = "its lease was not renewed in time";
+  const message = renewalError instanceof Error ? renewalError.message : "see the cause";
+  const failed = `${late}: the last renewal failed: ${message}`;
+  if (stalledMs < ttlMs / 3) return { reason, why: renewalError ? failed : late, cause: renewalError };
   const stall = `this process was stalled for ${(stalledMs / 1000).toFixed(1)} s`;
   const causes = "a blocked event loop, garbage collection or a lack of CPU time, or it was paused or suspended";
-  const stalled = `${why}; ${stall}, probably by ${causes}; use a longer TTL`;
-  if (!renewalError) return { reason: "not_renewed", why: stalled };
+  const stalled = `${stall}, probably by ${causes}; use a longer TTL`;
+  if (!renewalError) return { reason, why: `${late}; ${stalled}` };
   // A stall makes calls to healthy nodes time out, so the advice about endpoints would mislead.
   if (renewalError instanceof StatusError && isTimeout(renewalError) && !renewalError.info) {
-    const timeout = "also, the last renewal timed out, because of the stall or an outage";
-    return { reason: "not_renewed", why: `${stalled}; ${timeout}` };
+    const timeout = "the last renewal timed out, because of the stall or an outage";
+    return { reason, why: `${late}: ${timeout}; also, ${stalled}` };
   }
-  const failure = renewalError instanceof Error ? renewalError.message : "see the cause";
-  return { reason: "not_renewed", why: `${stalled}; also, the last renewal failed: ${failure}`, cause: renewalError };
+  return { reason, why: `${failed}; also, ${stalled}`, cause: renewalError };
 }
 
 export function lossError(resource: string, { reason, why, cause }: Loss): LeaseLostError {

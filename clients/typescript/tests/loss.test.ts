@@ -10,7 +10,7 @@ import { monotonic } from "../src/clock.js";
 import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { LeaseLostError, type Event, type Lease, type LeaseGroup } from "../src/index.js";
 import { Grant } from "../src/lease.js";
-import { notRenewed } from "../src/loss.js";
+import { lossError, notRenewed } from "../src/loss.js";
 import { StallMeter } from "../src/stalls.js";
 import { StatusError } from "../src/status.js";
 import { MemoryCluster } from "../src/testing/index.js";
@@ -100,7 +100,7 @@ test("a leader that has superseded its own earlier request has lost nothing", as
 });
 
 for (const [name, clock] of Object.entries({ "a blocked event loop": monotonic, "a suspend": Date })) {
-  test(`a loss after ${name} names the stall and the last failure, also before any timer runs`, async (t) => {
+  test(`a loss after ${name} names the last failure and then the stall, also before any timer runs`, async (t) => {
     const { client, renew } = await fakeCluster(t);
     const step = steppable(t, clock);
     const lease = await client.acquire("a", { ttlMs: TTL_MS });
@@ -109,18 +109,27 @@ for (const [name, clock] of Object.entries({ "a blocked event loop": monotonic, 
     await until(() => renew.requests.length >= 2);
     step(TTL_MS * 0.6);
     assert.throws(() => lease.check(), lost("not_renewed"));
-    assert.match(lossOf(lease).message, /this process was stalled for (2999|30\d\d)\.\d s, .* use a longer TTL; /);
-    assert.match(lossOf(lease).message, /; also, the last renewal failed: .*UNAVAILABLE/);
+    assert.match(lossOf(lease).message, /this process was stalled for (2999|30\d\d)\.\d s, .* use a longer TTL$/);
+    assert.match(lossOf(lease).message, /in time: the last renewal failed: .*UNAVAILABLE.*; also, this process was/);
     assert.match(inspect(lossOf(lease).cause), /refused by the test/);
   });
 }
 
+test("without a stall, the message of a loss names the last failure, even a timeout", () => {
+  for (const code of [status.UNAVAILABLE, status.DEADLINE_EXCEEDED]) {
+    const cause = new StatusError("node-1 is gone", code);
+    const error = lossError("a", notRenewed(3000, 0, cause));
+    assert.match(error.message, /not renewed in time: the last renewal failed: node-1 is gone$/);
+    assert.equal(error.cause, cause);
+  }
+});
+
 test("a timeout during a stall blames no node, unless the node has reported it", () => {
   const lossAfter = (info?: Record<string, string>) =>
     notRenewed(3000, 2000, new StatusError("node-1 is late", status.DEADLINE_EXCEEDED, info));
-  assert.match(lossAfter().why, /the last renewal timed out, because of the stall or an outage$/);
+  assert.match(lossAfter().why, /in time: the last renewal timed out, because of the stall or an outage; also, this/);
   assert.doesNotMatch(inspect(lossAfter()), /node-1/);
-  assert.match(lossAfter({ effect: "unknown" }).why, /the last renewal failed: node-1 is late$/);
+  assert.match(lossAfter({ effect: "unknown" }).why, /in time: the last renewal failed: node-1 is late; also, this/);
 });
 
 test("a loss names no failure from before the last acknowledged renewal, or after the deadline", async (t) => {
