@@ -2,6 +2,7 @@ package fencepost
 
 import (
 	"log/slog"
+	"sync"
 	"time"
 )
 
@@ -16,6 +17,8 @@ const (
 type logger struct {
 	callbackQueue
 	failureAt recent
+	// Each of these mistakes with a shared lock gets one warning, whatever its name.
+	exclusiveMinimum, finalSlash sync.Once
 }
 
 func (l *logger) warn(message string, args ...any) {

@@ -32,9 +32,8 @@ func newListing(header *pb.ResponseHeader) *listing {
 	return &listing{grants: map[string]*pb.Grant{}, cursor: &pb.Cursor{ClusterId: header.ClusterId, Index: header.AppliedIndex}}
 }
 
-// list reads all pages of the grants below a prefix.
-func (h *hold) list(ctx context.Context, prefix string, pageSize uint32, retryEnd time.Time) (found *listing, _ error) {
-	request := &pb.ListRequest{Prefix: prefix, PageSize: pageSize}
+// list reads all pages of the grants below a prefix. It changes the page token of the request.
+func (h *hold) list(ctx context.Context, request *pb.ListRequest, retryEnd time.Time) (found *listing, _ error) {
 	for {
 		result, err := h.read(ctx, "List", retryEnd, func(ctx context.Context, conn *connection) (response, error) {
 			return conn.List(ctx, request)

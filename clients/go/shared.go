@@ -3,8 +3,10 @@ package fencepost
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"fencepost.invalid/fencepost/guard"
@@ -42,12 +44,14 @@ func (c *Client) HoldShared(ctx context.Context, resource string, work func(cont
 	if err := cmp.Or(s.prepare(options), checkWork(work)); err != nil {
 		return err
 	}
+	s.warnOfMistakes()
 	return s.run(ctx, resource, s.enter, s.withLease(work))
 }
 
 // HoldExclusive is the other side of [Client.HoldShared]: work runs alone. Exclusive callers are served in
-// order. The limits and errors are those of HoldShared, except that [WithAtLeast] is allowed. That option raises
-// the TTL, so a caller that crashes while it waits for shared holders also blocks both sides for this long.
+// order. The limits and errors are those of HoldShared, except that [WithAtLeast] only logs a warning. A minimum
+// hold blocks all shared holders for that time, even if the caller crashes while it waits. For a scheduled job, put
+// the minimum on a plain [Client.Hold] of another name, and call HoldExclusive inside it.
 //
 // There are no upgrades: inside a shared hold of the same name, HoldExclusive blocks until its wait ends.
 func (c *Client) HoldExclusive(ctx context.Context, resource string, work func(context.Context, *ExclusiveLease) error, options ...Option) error {
@@ -55,6 +59,7 @@ func (c *Client) HoldExclusive(ctx context.Context, resource string, work func(c
 	if err := cmp.Or(s.prepare(options), checkWork(work)); err != nil {
 		return err
 	}
+	s.warnOfMistakes()
 	return s.run(ctx, resource, s.enter, func() error { return work(s.held, &ExclusiveLease{resource, s.leases[0]}) })
 }
 
@@ -73,6 +78,24 @@ func (s *sharedRequest) prepare(options []Option) error {
 		return invalid("atLeast", "would prevent no second run, because shared holders run together")
 	}
 	return nil
+}
+
+// warnOfMistakes reports valid arguments that rarely do what the caller wants.
+func (s *sharedRequest) warnOfMistakes() {
+	log := s.client.log
+	if s.atLeast != 0 {
+		log.exclusiveMinimum.Do(func() {
+			log.warn(fmt.Sprintf("the exclusive hold of %q has a minimum hold, which blocks all shared holders for that time, "+
+				"even if this process dies while it waits: put the minimum hold on a separate plain lock, "+
+				"and take the exclusive side inside it", s.name))
+		})
+	}
+	if trimmed := strings.TrimRight(s.name, "/"); trimmed != s.name {
+		log.finalSlash.Do(func() {
+			log.warn(fmt.Sprintf("the shared lock %q ends with a slash, so it is a different lock from %q: "+
+				"only access rules need the slash", s.name, trimmed))
+		})
+	}
 }
 
 func sharedSlot(lock string, n int) string { return lock + sharedInfix + strconv.Itoa(n) }

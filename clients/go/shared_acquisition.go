@@ -83,7 +83,7 @@ func (s *sharedRequest) obtainSlot(ctx context.Context, lease *Lease) error {
 		}
 		if tries == arrivalTries {
 			free = slices.DeleteFunc(free, func(slot string) bool { return slot == lease.resource })
-		} else if held, err := s.listSlots(ctx, s.waitEnd); err != nil {
+		} else if held, err := s.listSlots(ctx, 0, s.waitEnd); err != nil {
 			return err
 		} else {
 			free = slices.DeleteFunc(allSharedSlots(s.name), func(slot string) bool { return held.grants[slot] != nil })
@@ -102,12 +102,13 @@ func (s *sharedRequest) obtainSlot(ctx context.Context, lease *Lease) error {
 }
 
 // readEarlier returns the other side's grants with a lower token than the lease, and the position of the read.
-func (s *sharedRequest) readEarlier(ctx context.Context, lease *Lease, retryEnd time.Time) (earlier []*pb.Grant, _ *pb.Cursor, _ error) {
+// The read is at least as new as the grant of afterToken, or linearizable if that is 0.
+func (s *sharedRequest) readEarlier(ctx context.Context, lease *Lease, afterToken uint64, retryEnd time.Time) (earlier []*pb.Grant, _ *pb.Cursor, _ error) {
 	read, otherSide := s.inspectExclusive, []string{s.name + exclusiveSuffix}
 	if s.isExclusive {
 		read, otherSide = s.listSlots, allSharedSlots(s.name)
 	}
-	found, err := read(ctx, retryEnd)
+	found, err := read(ctx, afterToken, retryEnd)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -120,13 +121,14 @@ func (s *sharedRequest) readEarlier(ctx context.Context, lease *Lease, retryEnd 
 	return earlier, found.cursor, nil
 }
 
-func (s *sharedRequest) listSlots(ctx context.Context, retryEnd time.Time) (*listing, error) {
-	found, err := s.list(ctx, s.name+sharedInfix, sharedSlots, retryEnd) // A larger page would weigh more in a node's limits.
+func (s *sharedRequest) listSlots(ctx context.Context, afterToken uint64, retryEnd time.Time) (*listing, error) {
+	// A larger page would weigh more in a node's limits.
+	found, err := s.list(ctx, &pb.ListRequest{Prefix: s.name + sharedInfix, PageSize: sharedSlots, AfterToken: afterToken}, retryEnd)
 	return found, s.explainDenial(err, "read")
 }
 
-func (s *sharedRequest) inspectExclusive(ctx context.Context, retryEnd time.Time) (*listing, error) {
-	request := &pb.InspectRequest{Resource: s.name + exclusiveSuffix}
+func (s *sharedRequest) inspectExclusive(ctx context.Context, afterToken uint64, retryEnd time.Time) (*listing, error) {
+	request := &pb.InspectRequest{Resource: s.name + exclusiveSuffix, AfterToken: afterToken}
 	result, err := s.read(ctx, "Inspect", retryEnd, func(ctx context.Context, conn *connection) (response, error) {
 		return conn.Inspect(ctx, request)
 	})

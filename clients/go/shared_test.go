@@ -88,6 +88,59 @@ func TestBadSharedLockSendsNothingAndAFreeOneTakesTwoCalls(t *testing.T) {
 	})
 }
 
+func afterTokens(reads []*exchange) (tokens []uint64) {
+	for _, e := range reads {
+		tokens = append(tokens, e.request.(interface{ GetAfterToken() uint64 }).GetAfterToken())
+	}
+	return tokens
+}
+
+func TestOnlyTheFirstReadOfTheOtherSideNamesTheOwnToken(t *testing.T) {
+	eachSide(t, func(t *testing.T, s side) {
+		simulate(t, on(s.read, func(e *exchange) {
+			if e.number == 1 {
+				e.fail(codes.Unavailable, nil)
+			} else if e.number == 2 {
+				earlierUntil(time.Hour)(e)
+			}
+		}), func(f *fake) {
+			f.wantError(s.run(f, noWork), nil)
+			equal(f, fmt.Sprint(afterTokens(f.calls(s.read))), fmt.Sprint([]uint64{testToken, testToken, 0}))
+		})
+	})
+}
+
+func TestEachPageAfterTheGrantNamesTheTokenButNoSearchForASlot(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.is("List", 1) {
+			e.response = &pb.ListResponse{NextPageToken: "next"}
+		} else if e.is("Acquire", 2) {
+			e.response = leftQueue(pb.LeftHow_LEFT_HOW_WAITED_OUT)
+		}
+	}, func(f *fake) {
+		f.wantError(exclusiveSide.run(f, noWork), nil)
+		f.wantError(sharedSide.run(f, noWork), nil)
+		equal(f, fmt.Sprint(afterTokens(f.calls("List"))), fmt.Sprint([]uint64{testToken, testToken, 0}))
+	})
+}
+
+func TestMistakesWithASharedLockGetOneWarningEach(t *testing.T) {
+	eachSide(t, func(t *testing.T, s side) {
+		count := recordLog(t)
+		simulate(t, nil, func(f *fake) {
+			wantInvalid(f, exclusiveSide.hold(f.Context(), f, "invalid/", noWork, WithAtLeast(time.Second), WithTTL(ms)), "ttl")
+			f.wantError(s.hold(f.Context(), f, "correct", noWork), nil)
+			for _, name := range []string{"first", "second"} {
+				f.wantError(s.hold(f.Context(), f, name+"/", noWork), nil)
+				f.wantError(exclusiveSide.hold(f.Context(), f, name, noWork, WithAtLeast(time.Second)), nil)
+			}
+		})
+		equal(t, count(`the shared lock "first/" ends with a slash, so it is a different lock from "first": only access`), 1)
+		equal(t, count(`the exclusive hold of "first" has a minimum hold, which blocks all shared holders`), 1)
+		equal(t, count("fencepost: "), 2)
+	})
+}
+
 func TestExclusiveLeasePresentsOneTokenToAllMarks(t *testing.T) {
 	simulate(t, nil, func(f *fake) {
 		f.wantError(f.HoldExclusive(f.Context(), "s", func(ctx context.Context, lease *ExclusiveLease) error {

@@ -30,7 +30,8 @@ type earlierWait struct {
 // awaitEarlier waits until the other side has no grant with a lower token. ctx must end with the lease,
 // and the caller must check both afterwards.
 func (s *sharedRequest) awaitEarlier(ctx context.Context, lease *Lease) error {
-	earlier, cursor, err := s.readEarlier(ctx, lease, s.waitEnd)
+	// Any state that has the caller's grant shows all earlier ones, so the leader needs no round trip for this read.
+	earlier, cursor, err := s.readEarlier(ctx, lease, lease.token, s.waitEnd)
 	if err != nil || len(earlier) == 0 {
 		return err
 	}
@@ -110,7 +111,8 @@ func (w *earlierWait) poll(ctx context.Context) {
 		if sleep(ctx, shortened(pause)); w.watchAnswered.Load() {
 			await(ctx, w.watchEnded, shortened(watchedListInterval-pause))
 		}
-		live, _, err := w.request.readEarlier(ctx, w.lease, retryEnd)
+		// Without a token, because a deposed leader could show an ended grant again and again.
+		live, _, err := w.request.readEarlier(ctx, w.lease, 0, retryEnd)
 		w.mu.Lock()
 		if ctx.Err() == nil {
 			w.applyReadLocked(live, err)

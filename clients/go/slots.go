@@ -220,7 +220,7 @@ func (s *slotSearch) spare(ctx context.Context, ahead int) (free []string, other
 	if ahead >= s.slots {
 		return nil, true, nil
 	}
-	found, err := s.list(ctx, s.prefix(), maxListPage, s.waitEnd)
+	found, err := s.list(ctx, &pb.ListRequest{Prefix: s.prefix(), PageSize: maxListPage}, s.waitEnd)
 	if err != nil {
 		return nil, false, err
 	}

@@ -2155,7 +2155,12 @@ type InspectRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Resource string                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	// The holder whose queue position to return. Empty for none.
-	Holder        string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	Holder string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	// The token of a grant that the caller holds, of any resource, or 0. With a token, the response may be stale, but
+	// it is at least as new as that grant. So a grant with a lower token that it lacks has ended. This saves the leader
+	// a round trip to the other nodes. If the token is not live at the node that answers, the read is linearizable.
+	// Nodes before 0.1.9 ignore this field.
+	AfterToken    uint64 `protobuf:"varint,3,opt,name=after_token,json=afterToken,proto3" json:"after_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2202,6 +2207,13 @@ func (x *InspectRequest) GetHolder() string {
 		return x.Holder
 	}
 	return ""
+}
+
+func (x *InspectRequest) GetAfterToken() uint64 {
+	if x != nil {
+		return x.AfterToken
+	}
+	return 0
 }
 
 type InspectResponse struct {
@@ -2389,7 +2401,9 @@ type ListRequest struct {
 	// 1 to 1,000; 0 means 100. A page may be shorter than requested.
 	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// Empty for the first page, then next_page_token of the previous page, with the same prefix.
-	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// As in InspectRequest. It applies to one page.
+	AfterToken    uint64 `protobuf:"varint,4,opt,name=after_token,json=afterToken,proto3" json:"after_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2443,6 +2457,13 @@ func (x *ListRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListRequest) GetAfterToken() uint64 {
+	if x != nil {
+		return x.AfterToken
+	}
+	return 0
 }
 
 type ListResponse struct {
@@ -3368,10 +3389,12 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\x04left\x18\x04 \x01(\v2\x12.fencepost.v1.LeftH\x00R\x04leftB\t\n" +
 	"\aoutcome\"9\n" +
 	"\rTicketRefused\x12(\n" +
-	"\x03how\x18\x01 \x01(\x0e2\x16.fencepost.v1.EndedHowR\x03how\"D\n" +
+	"\x03how\x18\x01 \x01(\x0e2\x16.fencepost.v1.EndedHowR\x03how\"e\n" +
 	"\x0eInspectRequest\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x16\n" +
-	"\x06holder\x18\x02 \x01(\tR\x06holder\"\xa4\x01\n" +
+	"\x06holder\x18\x02 \x01(\tR\x06holder\x12\x1f\n" +
+	"\vafter_token\x18\x03 \x01(\x04R\n" +
+	"afterToken\"\xa4\x01\n" +
 	"\x0fInspectResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12)\n" +
 	"\x05grant\x18\x02 \x01(\v2\x13.fencepost.v1.GrantR\x05grant\x12\x14\n" +
@@ -3385,12 +3408,14 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\fremaining_ms\x18\x05 \x01(\x04R\vremainingMs\x12\x1a\n" +
 	"\brenewals\x18\x06 \x01(\x04R\brenewals\x12+\n" +
 	"\x12granted_at_unix_ms\x18\a \x01(\x04R\x0fgrantedAtUnixMs\x12+\n" +
-	"\x12expires_at_unix_ms\x18\b \x01(\x04R\x0fexpiresAtUnixMs\"a\n" +
+	"\x12expires_at_unix_ms\x18\b \x01(\x04R\x0fexpiresAtUnixMs\"\x82\x01\n" +
 	"\vListRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"\x99\x01\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x1f\n" +
+	"\vafter_token\x18\x04 \x01(\x04R\n" +
+	"afterToken\"\x99\x01\n" +
 	"\fListResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12+\n" +
 	"\x06grants\x18\x02 \x03(\v2\x13.fencepost.v1.GrantR\x06grants\x12&\n" +

@@ -107,11 +107,11 @@ type IssuerClient interface {
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
 	// Releases a grant. It may be repeated: the outcome is `released` again.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
-	// Returns the current grant of a resource. Linearizable: it reflects every grant acknowledged before the
-	// call.
+	// Returns the current grant of a resource. Without after_token, it is linearizable: it reflects every grant
+	// acknowledged before the call.
 	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (*InspectResponse, error)
-	// Lists the live grants of resources with a given prefix, in byte order of their names, in pages. Each page
-	// is linearizable, but different pages may show different moments.
+	// Lists the live grants of resources with a given prefix, in byte order of their names, in pages. Without
+	// after_token, each page is linearizable, but different pages may show different moments.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 	// Runs any number of the operations above concurrently on one stream. The caller numbers each request, and
 	// the response has the same number. Responses arrive in any order, and concurrent operations may take
@@ -270,11 +270,11 @@ type IssuerServer interface {
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
 	// Releases a grant. It may be repeated: the outcome is `released` again.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
-	// Returns the current grant of a resource. Linearizable: it reflects every grant acknowledged before the
-	// call.
+	// Returns the current grant of a resource. Without after_token, it is linearizable: it reflects every grant
+	// acknowledged before the call.
 	Inspect(context.Context, *InspectRequest) (*InspectResponse, error)
-	// Lists the live grants of resources with a given prefix, in byte order of their names, in pages. Each page
-	// is linearizable, but different pages may show different moments.
+	// Lists the live grants of resources with a given prefix, in byte order of their names, in pages. Without
+	// after_token, each page is linearizable, but different pages may show different moments.
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	// Runs any number of the operations above concurrently on one stream. The caller numbers each request, and
 	// the response has the same number. Responses arrive in any order, and concurrent operations may take

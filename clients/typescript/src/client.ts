@@ -17,7 +17,7 @@ import { HOLDER_START_CHARS, ownerOf, validOwner } from "./owner.js";
 import { AdmitCall } from "./register.js";
 import { Renewer } from "./renewer.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
-import { checkSharedLock, SharedLock, type ExclusiveLease } from "./shared-lock.js";
+import { checkSharedLock, SharedLock, SharedLockWarnings, type ExclusiveLease } from "./shared-lock.js";
 import { SlotCallers } from "./slot-callers.js";
 import { SlotSearch, validSemaphore } from "./slots.js";
 import { withEffect } from "./status.js";
@@ -44,7 +44,10 @@ export interface ElectOptions extends CallOptions {
    * but at least 2 s.
    */
   ttlMs?: number | undefined;
-  /** Keeps the lock for so long after the work has started, even if it ends earlier or crashes: 100 ms to 24 h. */
+  /**
+   * Keeps the lock for so long after the work has started, even if it ends earlier, fails or crashes: 100 ms to 24 h.
+   * A scheduler's retry of a failed job would be skipped, so turn its retries off, and retry inside the work.
+   */
   atLeastMs?: number | undefined;
   /** Ends the lease so long after the work has started, and releases the lock 100 ms later: 100 ms to 24 h. */
   atMostMs?: number | undefined;
@@ -90,6 +93,7 @@ export class Client {
   readonly #session: Session;
   readonly #calls = new Set<Promise<unknown>>();
   readonly #slotCallers = new SlotCallers();
+  readonly #sharedLockWarnings = new SharedLockWarnings();
   readonly #closed = new AbortController();
   #closing?: Promise<void>;
 
@@ -181,7 +185,9 @@ export class Client {
    * shared hold of the same name, this waits for that hold.
    *
    * A database refuses the earlier holders of both sides once `work` has committed a fenced transaction there.
-   * `atLeastMs` also raises the TTL during the wait, so a waiter that crashes can block both sides for that long.
+   *
+   * `atLeastMs` emits a warning, because it blocks all shared holders for that time, even if the caller crashes while
+   * it waits. For a scheduled job, put the minimum on a plain `hold` of another name, and call this method inside it.
    */
   holdExclusive<T>(name: string, work: Work<T, ExclusiveLease>): Promise<T>;
   holdExclusive<T>(name: string, options: ExclusiveOptions, work: Work<T, ExclusiveLease>): Promise<T>;
@@ -457,17 +463,19 @@ export class Client {
     if (options.atLeastMs !== undefined) {
       throw new InvalidArgumentError("atLeastMs", "cannot be used with a shared hold, where it prevents no second run");
     }
-    return this.#hold(name, options, (hold, signal) =>
-      new SharedLock(this.#session, hold, name, waitMs, signal).shared(),
-    );
+    return this.#hold(name, options, (hold, signal) => {
+      this.#sharedLockWarnings.check(name);
+      return new SharedLock(this.#session, hold, name, waitMs, signal).shared();
+    });
   }
 
   #holdExclusive(name: string, options: HoldOptions): Promise<StartedHold<ExclusiveLease>> {
     const waitMs = waitOf(options);
     checkSharedLock(name, options.owner);
-    return this.#hold(name, options, (hold, signal) =>
-      new SharedLock(this.#session, hold, name, waitMs, signal).exclusive(),
-    );
+    return this.#hold(name, options, (hold, signal) => {
+      this.#sharedLockWarnings.check(name, options.atLeastMs);
+      return new SharedLock(this.#session, hold, name, waitMs, signal).exclusive();
+    });
   }
 
   /** Starts a hold with the result of `acquire`. If that fails, it releases everything that is left in `hold`. */

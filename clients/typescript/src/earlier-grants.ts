@@ -19,7 +19,8 @@ const ENDED_HOW: Partial<Record<WatchEventKind, EndedHow>> = {
 export interface WaitSteps {
   /** Begins the resources of both sides. */
   prefix: string;
-  readOtherSide(signal: AbortSignal): Promise<Listing>;
+  /** The read is at least as new as the grant of `afterToken`, or linearizable if that is 0. */
+  readOtherSide(signal: AbortSignal, afterToken: bigint): Promise<Listing>;
   /** Throws unless the cluster renews the caller's grant. */
   renew(signal: AbortSignal): Promise<void>;
 }
@@ -47,7 +48,8 @@ export class EarlierGrants {
     const stop = new AbortController();
     const listeners = [signal, this.own.signal].map((source) => onAbort(source, () => stop.abort(source.reason)));
     try {
-      const { grants, header } = await this.steps.readOtherSide(stop.signal);
+      // Any state that has the caller's grant shows all earlier ones, so the leader needs no round trip for this read.
+      const { grants, header } = await this.steps.readOtherSide(stop.signal, this.own.key.token);
       const earlier = grants.filter((grant) => tokenOf(grant) < this.own.key.token);
       earlier.sort((a, b) => Number(tokenOf(a) - tokenOf(b)));
       for (const grant of earlier) this.#live.set(tokenOf(grant), grant);
@@ -87,7 +89,8 @@ export class EarlierGrants {
     for (let pauseMs = POLL_MS; this.#live.size > 0; pauseMs = Math.min(2 * pauseMs, WATCHED_POLL_MS)) {
       const jitter = 1 - Math.random() / 2;
       await watch.pause((watchWorks) => (watchWorks ? WATCHED_POLL_MS : pauseMs) * jitter, signal);
-      const listed = new Set((await this.steps.readOtherSide(signal)).grants.map(tokenOf));
+      // Without a token, because a deposed leader could show an ended grant again and again.
+      const listed = new Set((await this.steps.readOtherSide(signal, 0n)).grants.map(tokenOf));
       for (const token of this.#live.keys()) {
         if (listed.has(token)) continue;
         this.#live.delete(token);

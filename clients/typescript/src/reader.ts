@@ -31,16 +31,19 @@ export class Reader {
     return Math.max(0, this.#waitEnd - nowMs());
   }
 
-  inspect(request: { resource: string; holder?: string }, signal: AbortSignal): Promise<v1.InspectResponse> {
+  inspect(
+    request: { resource: string; holder?: string; afterToken?: bigint },
+    signal: AbortSignal,
+  ): Promise<v1.InspectResponse> {
     const limits = { signal, timeoutMs: this.timeoutMs };
     return this.#repeat(() => this.session.transport.call(Issuer.method.inspect, () => request, limits), signal);
   }
 
   /** Returns the grants of all pages. */
-  async list(prefix: string, signal: AbortSignal): Promise<Listing> {
+  async list(prefix: string, signal: AbortSignal, afterToken = 0n): Promise<Listing> {
     const { transport } = this.session;
     const limits = { signal, timeoutMs: this.timeoutMs };
-    const request = { prefix, pageSize: PAGE_SIZE, pageToken: "" };
+    const request = { prefix, pageSize: PAGE_SIZE, pageToken: "", afterToken };
     const listing: Listing = { grants: [], header: undefined };
     do {
       const page = await this.#repeat(() => transport.call(Issuer.method.list, () => request, limits), signal);

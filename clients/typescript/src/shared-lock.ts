@@ -15,6 +15,7 @@ import { Reader, type Listing } from "./reader.js";
 import { renewNow } from "./renewer.js";
 import { StatusError } from "./status.js";
 import { validName } from "./validate.js";
+import { warn } from "./warning.js";
 
 /** The slots' numbers, sorted by bytes. There can never be more: an older exclusive holder would not fence them. */
 const SLOTS = new Set(Array.from({ length: 256 }, (_, n) => String(n)).sort());
@@ -48,6 +49,30 @@ export function checkSharedLock(name: string, owner: unknown): void {
   }
 }
 
+/** Warns of valid arguments that rarely do what the caller wants. Each mistake gets one warning, whatever the name. */
+export class SharedLockWarnings {
+  #warnedOfMinimum = false;
+  #warnedOfSlash = false;
+
+  check(name: string, atLeastMs?: number): void {
+    if (atLeastMs !== undefined && !this.#warnedOfMinimum) {
+      this.#warnedOfMinimum = true;
+      warn(
+        `the exclusive hold of ${name} has a minimum hold, which blocks all shared holders for that time, ` +
+          "even if this process dies while it waits: put the minimum hold on a separate plain lock, " +
+          "and take the exclusive side inside it",
+      );
+    }
+    if (name.endsWith("/") && !this.#warnedOfSlash) {
+      this.#warnedOfSlash = true;
+      warn(
+        `the shared lock ${name} ends with a slash, so it is a different lock from ${name.replace(/\/+$/, "")}: ` +
+          "only access rules need the slash",
+      );
+    }
+  }
+}
+
 /** Acquires one side of a shared lock. After a failure, the caller releases what is left in `hold`. */
 export class SharedLock {
   readonly #exclusive: string;
@@ -69,7 +94,7 @@ export class SharedLock {
   async shared(): Promise<Lease> {
     const grant = await this.#acquireInOrder(
       () => this.#takeSlot(),
-      (signal) => this.#readExclusive(signal),
+      (signal, afterToken) => this.#readExclusive(signal, afterToken),
     );
     return this.hold.toLease(grant, NO_DETACH);
   }
@@ -77,7 +102,7 @@ export class SharedLock {
   async exclusive(): Promise<ExclusiveLease> {
     const grant = await this.#acquireInOrder(
       () => this.#take(this.#exclusive, this.#reader.remainingWaitMs()),
-      (signal) => this.#readSlots(signal),
+      (signal, afterToken) => this.#readSlots(signal, afterToken),
     );
     const toFence = (resource: string) => withJson({ resource, token: grant.key.token, issuer: grant.issuer });
     return withJson({
@@ -132,7 +157,7 @@ export class SharedLock {
       const result = await this.#trySlot(tried);
       if (!(result instanceof NotAcquiredError)) return result;
       if (tries < SLOT_TRIES) {
-        const held = new Set((await this.#readSlots(this.signal)).grants.map(({ resource }) => resource));
+        const held = new Set((await this.#readSlots(this.signal, 0n)).grants.map(({ resource }) => resource));
         free = slots.filter((slot) => !held.has(slot));
         if (free.length > 0) continue;
       }
@@ -164,14 +189,15 @@ export class SharedLock {
     }
   }
 
-  async #readExclusive(signal: AbortSignal): Promise<Listing> {
-    const read = this.#reader.inspect({ resource: this.#exclusive }, signal);
+  async #readExclusive(signal: AbortSignal, afterToken: bigint): Promise<Listing> {
+    const read = this.#reader.inspect({ resource: this.#exclusive, afterToken }, signal);
     const { grant, header } = await this.#explainDenial("read", read);
     return { grants: grant ? [grant] : [], header };
   }
 
-  async #readSlots(signal: AbortSignal): Promise<Listing> {
-    const { grants, header } = await this.#explainDenial("read", this.#reader.list(this.#slotPrefix, signal));
+  async #readSlots(signal: AbortSignal, afterToken: bigint): Promise<Listing> {
+    const read = this.#reader.list(this.#slotPrefix, signal, afterToken);
+    const { grants, header } = await this.#explainDenial("read", read);
     return { grants: grants.filter(({ resource }) => SLOTS.has(resource.slice(this.#slotPrefix.length))), header };
   }
 

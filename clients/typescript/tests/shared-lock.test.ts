@@ -75,6 +75,36 @@ test("a free hold takes two calls, and ignores later grants and other names", as
   assert.deepEqual([calls, watches.length], [[2, 1, 1, 0], 0]);
 });
 
+test("only the first read of the other side names the caller's token, on each page and attempt", async (t) => {
+  const { client, acquire, inspect, list } = await fakeCluster(t);
+  const afterTokens = ({ requests }: { requests: { afterToken: bigint }[] }) => requests.map((r) => r.afterToken);
+  inspect.next.push(failure(status.UNAVAILABLE), () => ({ grant: grant(EXCLUSIVE, -1n) }));
+  acquire.next.push(held);
+  await client.holdShared("s", WAIT, nothing);
+  assert.deepEqual(afterTokens(inspect), [TOKEN, TOKEN, 0n]);
+  assert.deepEqual(afterTokens(list), [0n], "the search for a free slot");
+
+  list.next.push(() => ({ grants: [slot(0, -1n)], nextPageToken: "next" }), failure(status.UNAVAILABLE));
+  await client.holdExclusive("s", WAIT, nothing);
+  assert.deepEqual(afterTokens(list).slice(1), [TOKEN, TOKEN, TOKEN, 0n]);
+});
+
+for (const method of ["acquireShared", "acquireExclusive"] as const) {
+  test(`a final slash in ${method} and a minimum on the exclusive side get one warning each`, async (t) => {
+    const warnings = collectWarnings(t);
+    const { client } = inMemory(t);
+    await assert.rejects(client.holdExclusive("invalid/", { atLeastMs: 1000, ttlMs: 1 }, nothing), invalid("ttlMs"));
+    await client[method]("correct");
+    for (const name of ["first", "second"]) {
+      await client[method](`${name}/`);
+      await client.holdExclusive(name, { atLeastMs: 1000 }, nothing);
+    }
+    assert.equal(warnings.length, 2);
+    assert.match(warnings[0]!, /^the shared lock first\/ ends with a slash, so it is a different lock from first: /);
+    assert.match(warnings[1]!, /^the exclusive hold of first has a minimum hold, which blocks all shared holders/);
+  });
+}
+
 test("the read follows the claim, and a refusal names the lowest token of all pages", async (t) => {
   const { client, acquire, renew, list, release } = await fakeCluster(t);
   acquire.usually = () => granted({ replayed: true });
