@@ -37,7 +37,8 @@ func WithWait(wait time.Duration) Option { return func(o *holdOptions) { o.wait 
 // for no minimum. A scheduler whose clock is late then skips a job that has already run.
 //
 // The hold still returns with its work. The minimum also applies after an error, a cancellation or
-// [Client.Close], and it raises the TTL, so that it survives a crash.
+// [Client.Close], and it raises the TTL, so that it survives a crash. A scheduler's retry of a
+// failed job would thus be skipped, so retry inside the work, and turn the scheduler's retries off.
 func WithAtLeast(atLeast time.Duration) Option { return func(o *holdOptions) { o.atLeast = atLeast } }
 
 // WithAtMost takes the lock from work that runs for this long: the client cancels its context with
