@@ -375,6 +375,12 @@ pub struct InspectRequest {
     /// The holder whose queue position to return. Empty for none.
     #[prost(string, tag = "2")]
     pub holder: ::prost::alloc::string::String,
+    /// The token of a grant that the caller holds, of any resource, or 0. With a token, the response may be stale, but
+    /// it is at least as new as that grant. So a grant with a lower token that it lacks has ended. This saves the leader
+    /// a round trip to the other nodes. If the token is not live at the node that answers, the read is linearizable.
+    /// Nodes before 0.1.9 ignore this field.
+    #[prost(uint64, tag = "3")]
+    pub after_token: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectResponse {
@@ -427,6 +433,9 @@ pub struct ListRequest {
     /// Empty for the first page, then next_page_token of the previous page, with the same prefix.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
+    /// As in InspectRequest. It applies to one page.
+    #[prost(uint64, tag = "4")]
+    pub after_token: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListResponse {
@@ -728,6 +737,7 @@ pub mod issuer_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -926,8 +936,8 @@ pub mod issuer_client {
                 .insert(GrpcMethod::new("fencepost.v1.Issuer", "Release"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the current grant of a resource. Linearizable: it reflects every grant acknowledged before the
-        /// call.
+        /// Returns the current grant of a resource. Without after_token, it is linearizable: it reflects every grant
+        /// acknowledged before the call.
         pub async fn inspect(
             &mut self,
             request: impl tonic::IntoRequest<super::InspectRequest>,
@@ -952,8 +962,8 @@ pub mod issuer_client {
                 .insert(GrpcMethod::new("fencepost.v1.Issuer", "Inspect"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the live grants of resources with a given prefix, in byte order of their names, in pages. Each page
-        /// is linearizable, but different pages may show different moments.
+        /// Lists the live grants of resources with a given prefix, in byte order of their names, in pages. Without
+        /// after_token, each page is linearizable, but different pages may show different moments.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRequest>,
@@ -1050,6 +1060,7 @@ pub mod issuer_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with IssuerServer.
@@ -1095,14 +1106,14 @@ pub mod issuer_server {
             &self,
             request: tonic::Request<super::ReleaseRequest>,
         ) -> std::result::Result<tonic::Response<super::ReleaseResponse>, tonic::Status>;
-        /// Returns the current grant of a resource. Linearizable: it reflects every grant acknowledged before the
-        /// call.
+        /// Returns the current grant of a resource. Without after_token, it is linearizable: it reflects every grant
+        /// acknowledged before the call.
         async fn inspect(
             &self,
             request: tonic::Request<super::InspectRequest>,
         ) -> std::result::Result<tonic::Response<super::InspectResponse>, tonic::Status>;
-        /// Lists the live grants of resources with a given prefix, in byte order of their names, in pages. Each page
-        /// is linearizable, but different pages may show different moments.
+        /// Lists the live grants of resources with a given prefix, in byte order of their names, in pages. Without
+        /// after_token, each page is linearizable, but different pages may show different moments.
         async fn list(
             &self,
             request: tonic::Request<super::ListRequest>,
@@ -1627,6 +1638,7 @@ pub mod tickets_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -1749,6 +1761,7 @@ pub mod tickets_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TicketsServer.
@@ -2276,6 +2289,7 @@ pub mod cluster_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -2562,6 +2576,7 @@ pub mod cluster_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServer.
@@ -3093,6 +3108,7 @@ pub mod membership_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -3239,6 +3255,7 @@ pub mod membership_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with MembershipServer.
@@ -3606,6 +3623,7 @@ pub mod guard_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -3780,6 +3798,7 @@ pub mod guard_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GuardServer.
@@ -4287,6 +4306,7 @@ pub mod locks_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -4488,6 +4508,7 @@ pub mod locks_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LocksServer.
@@ -4829,6 +4850,7 @@ pub mod callers_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -4949,6 +4971,7 @@ pub mod callers_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with CallersServer.
