@@ -15,14 +15,17 @@ import signal
 import socket
 import struct
 import sys
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
-from typing import Any
+from functools import cache
+from typing import Any, cast
 
 import fencepost
 import gevent
+import gevent.monkey
 import gevent.socket
 from fencepost.guard import Fence
 from gevent.event import AsyncResult
@@ -45,19 +48,27 @@ _child: "_Child | None" = None
 
 @contextmanager
 def hold(resource: str, *, at_most: float | timedelta, **options: float | timedelta | str | None) -> Iterator["Lease"]:
-    """Like `Client.hold`, with the same options and errors. Call it from any greenlet of the main thread.
+    """Like `Client.hold`, with the same options and errors. Call it from any greenlet, or from a thread without gevent.
 
     `at_most` is required, because the child renews the lease even while this worker is frozen.
     """
     global _child
     if at_most is None:
         raise fencepost.InvalidArgumentError("at_most", "without it, a frozen worker would keep its lock")
+    options["at_most"] = at_most
+    # The child serves only one thread, but `flask run` and Django's `runserver` start one for each request.
+    if not gevent.monkey.is_module_patched("threading") and threading.current_thread() is not threading.main_thread():
+        with _client_for_threads().hold(resource, **cast("dict[str, Any]", options)) as own_lease:
+            yield cast("Lease", own_lease)  # It has all the same members.
+        return
     if _child is None or _child.end_reason:
         _child = _Child()
+    if _child.hub is not gevent.get_hub():
+        raise fencepost.FencepostError("another thread has used `hold`; call it from greenlets, not from gevent's thread pool")
     child, key = _child, next(_numbers)
     try:
         try:
-            fence = child.call("acquire", key, resource, {"at_most": at_most, **options}).get()
+            fence = child.call("acquire", key, resource, options).get()
         except _NoChildError as error:
             raise fencepost.CallFailedError(f"the hold of {resource} has failed: {error}", _UNAVAILABLE) from None
         assert isinstance(fence, Fence)
@@ -69,6 +80,11 @@ def hold(resource: str, *, at_most: float | timedelta, **options: float | timede
         child.call("release", key).wait(None if isinstance(error, Exception) else INTERRUPTED_SECONDS)
         raise
     lease._call("release")
+
+
+@cache
+def _client_for_threads() -> fencepost.Client:
+    return fencepost.Client()
 
 
 class Lease:
@@ -113,6 +129,7 @@ class _Child:
     def __init__(self) -> None:
         # Nothing here switches greenlets, so the first holds of a worker cannot start two children.
         self.end_reason = ""
+        self.hub = gevent.get_hub()  # Each thread has its own, and only this one runs the greenlets below.
         self._silent_seconds = 0
         self._requests: Queue[bytes] = Queue()
         self._results: dict[int, AsyncResult[Any]] = {}

@@ -128,6 +128,14 @@ def first_holds_share_one_child(resource: str) -> None:
 
 
 @case
+def thread_pool_gets_an_error_that_names_it(resource: str) -> None:
+    take(resource)
+    with pytest.raises(fencepost.FencepostError, match="thread pool"):
+        gevent.get_hub().threadpool.apply(take, (resource,))
+    take(resource)
+
+
+@case
 def dead_child_loses_its_locks_and_is_replaced(resource: str) -> None:
     with lost("failed", "has ended"), hold(resource, ttl=6, at_most=LONG) as lease:
         gevent.spawn(os.kill, dead := child_pid(), signal.SIGKILL)

@@ -7,6 +7,7 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import uuid
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +20,8 @@ import psycopg
 import pytest
 from celery import Celery
 from fencepost.guard import create_table_sql
-from gevent_cases import CASES, state_of
+from gevent_cases import CASES, LONG, state_of
+from gevent_hold import hold
 from leader_harness import PATIENCE, Cluster, address_of, listen, wait_until
 
 UPDATES = 40
@@ -76,6 +78,21 @@ def has_all_updates(db: psycopg.Connection) -> bool:
 def test_worker(case: str, resource: str) -> None:
     with running(*WORKER, case, resource) as worker:
         assert worker.wait(2 * PATIENCE) == 0
+
+
+def test_each_thread_of_a_server_without_gevent_gets_the_lock(resource: str) -> None:
+    tokens: list[int] = []
+
+    def request() -> None:
+        with hold(resource, wait=PATIENCE, ttl=LONG, at_most=LONG) as lease:
+            lease.move_at_most(LONG)
+            lease.check()
+        tokens.append(int(lease.headers()["x-fencing-token"]))
+
+    for count in (1, 2, 3):
+        threading.Thread(target=request, daemon=True).start()
+        wait_until(lambda: len(tokens) == count, f"request {count}")  # noqa: B023
+    assert tokens == sorted(set(tokens))
 
 
 def test_frozen_holder_loses_its_lock_at_the_maximum(client: fencepost.Client, resource: str) -> None:
