@@ -1,11 +1,16 @@
 //! `fencepost hold` with a command that is stopped or hangs: the warning, and the arguments of the maximum hold.
 //! Also the advice after the cluster has frozen.
 
+use std::sync::Arc;
+
+use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::{
     fake::{Action, FakeNode},
     running::processes_naming,
+    waiting::{TIMEOUT, eventually},
 };
 use rustix::process::Signal;
+use tokio::sync::Notify;
 
 use crate::holding::{expect_code, hold, node};
 
@@ -97,4 +102,60 @@ async fn the_error_after_an_outage_advises_a_longer_ttl() {
             "With a TTL of 3s, an outage or a pause of 1.5s can end the command. A longer --ttl";
         assert!(printed.contains(advice), "{printed}");
     }
+}
+
+fn failed_renewal() -> Action {
+    Action::Fail(Failure::new(Reason::NoLeader, "no leader is known"))
+}
+
+fn assert_failure_precedes_advice(printed: &str) {
+    let last = printed.lines().last().unwrap();
+    let (before_advice, _) = last.split_once("TTL").unwrap();
+    assert!(before_advice.contains("no leader is known"), "{printed}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_message_names_a_renewal_that_failed_after_sigterm() {
+    let (answer, files) = (Arc::new(Notify::new()), tempfile::tempdir().unwrap());
+    let signal = Arc::clone(&answer);
+    let node = FakeNode::start(move |call, earlier| match (call, earlier) {
+        ("renew", 0) => Action::After(Arc::clone(&signal), Box::new(failed_renewal())),
+        ("renew", _) => failed_renewal(),
+        _ => Action::Answer,
+    })
+    .await;
+    let finished = files.path().join("finished");
+    let script = "trap '' TERM; until [ -e $1 ]; do sleep 0.05; done";
+    let options = ["--ttl", "9s", "--grace", "4400ms"];
+    let mut running = hold(&node, &options, script, &finished);
+    running.wait_for("terminating the command");
+    answer.notify_one();
+    eventually("the renewal is repeated", TIMEOUT, async || {
+        (node.count("renew") > 2).then_some(())
+    })
+    .await;
+    std::fs::write(&finished, "").unwrap();
+    assert_failure_precedes_advice(&expect_code(running, 124));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_message_after_a_stall_names_the_failed_renewal_first() {
+    let node = FakeNode::start_with("renew", failed_renewal).await;
+    let files = tempfile::tempdir().unwrap();
+    let script = "trap '' TERM; echo pid $$; exec sleep 600";
+    let mut running = hold(&node, &["--ttl", "9s"], script, files.path());
+    let line = running.wait_for("pid ");
+    let stat = format!("/proc/{}/stat", line.trim().rsplit(' ').next().unwrap());
+    eventually("a renewal has failed", TIMEOUT, async || {
+        (node.count("renew") > 2).then_some(())
+    })
+    .await;
+    running.signal(Signal::STOP);
+    eventually("the watchdog kills the command", TIMEOUT, async || {
+        let is_running = std::fs::read_to_string(&stat).is_ok_and(|it| !it.contains(") Z "));
+        (!is_running).then_some(())
+    })
+    .await;
+    running.signal(Signal::CONT);
+    assert_failure_precedes_advice(&expect_code(running, 124));
 }

@@ -103,6 +103,13 @@ pub(super) async fn run(
     })
 }
 
+/// Says why the command was terminated. `cause` is what was known at that time, and a renewal may have failed since.
+fn not_renewed(lock: &HeldLock, cause: String) -> String {
+    let resource = quote(lock.resource().as_str());
+    let cause = lock.renewal_error().map_or(cause, |it| it.to_string());
+    format!("the lease of {resource} could not be renewed: {cause}")
+}
+
 fn cannot_run(error: &io::Error) -> Failure {
     Failure::new(HOLD_FAILED, format_args!("cannot run the command: {error}"))
 }
@@ -228,8 +235,8 @@ impl<'a> Supervisor<'a> {
                     }
                     return Ok(match termination_reason {
                         _ if is_near_maximum => CommandEnd::Terminated(self.maximum.reason(&locks.names())),
-                        Some(reason) if is_terminating || !status.success() => {
-                            CommandEnd::Terminated(self.times.with_advice(reason))
+                        Some((lock, cause)) if is_terminating || !status.success() => {
+                            CommandEnd::Terminated(self.times.with_advice(not_renewed(lock, cause)))
                         }
                         _ => CommandEnd::Exited(status),
                     });
@@ -242,7 +249,7 @@ impl<'a> Supervisor<'a> {
                 }
                 lock = &mut running_out, if !is_terminating => {
                     is_terminating = true;
-                    termination_reason = Some(self.terminate(lock));
+                    termination_reason = Some((lock, self.terminate(lock)));
                 }
                 safe_until = locks.deadline_changed(known_until) => {
                     known_until = safe_until;
@@ -293,7 +300,7 @@ impl<'a> Supervisor<'a> {
         CommandEnd::Killed(self.maximum.reason(&self.locks.names()))
     }
 
-    /// Asks the command to end, because the lease of `lock` runs out. Returns the reason, for the last message.
+    /// Asks the command to end, because the lease of `lock` runs out. Returns the cause, for the last message.
     fn terminate(&mut self, lock: &HeldLock) -> String {
         let resource = quote(lock.resource().as_str());
         let remaining = duration::human(lock.remaining());
@@ -306,7 +313,7 @@ impl<'a> Supervisor<'a> {
         ));
         self.processes.include_daemons();
         self.signal_command(Signal::TERM);
-        format!("the lease of {resource} could not be renewed: {cause}")
+        cause
     }
 
     async fn extend_deadline(&mut self, safe_until: BootInstant) {
