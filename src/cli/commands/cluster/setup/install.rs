@@ -77,6 +77,7 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
         machine::check_new_cluster(&config)?;
     }
     console::warn(warnings.into_iter().chain(machine::find_unused_disk()))?;
+    console::warn(machine::find_missing_ipv4(&config))?;
     if let Some(present) = &present {
         let text = changes::describe(present, &wanted);
         write!(console::stdout(OutputFormat::Human), "{text}")?;

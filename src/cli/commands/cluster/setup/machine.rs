@@ -1,7 +1,7 @@
 //! The part of `fencepost cluster install` that concerns the machine: its addresses and the data directory.
 
 use std::fs::{self, DirBuilder, Permissions};
-use std::net::{Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs as _, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs as _, UdpSocket};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,6 +16,9 @@ use crate::os::unit::{self, PRIVATE_DIR, STATE_DIR, User};
 use crate::output::exit::{self, Failure, REFUSED, UNEXPECTED, USAGE};
 
 pub(super) const UNIT: &str = "fencepost@node";
+
+const LISTEN_ON_IPV6: &str =
+    "Replace 0.0.0.0 by [::] in settings.toml, and run `fencepost cluster bundle`.";
 
 /// Checks that this process can install a node. Returns the user of the unit.
 pub(super) fn check_system() -> Result<User, Failure> {
@@ -54,12 +57,39 @@ pub(super) fn check_name(config: &Config) -> exit::CommandResult {
         ));
     }
     if config.peer_listen.is_ipv4() && !own.iter().any(SocketAddr::is_ipv4) {
-        let hint = "Replace 0.0.0.0 by [::] in settings.toml, and run `fencepost cluster bundle`.";
-        return Err(
-            refuse("which has only IPv6, but the node would listen on IPv4".to_owned()).hint(hint),
-        );
+        let why = "which has only IPv6, but the node would listen on IPv4";
+        return Err(refuse(why.to_owned()).hint(LISTEN_ON_IPV6));
     }
     Ok(())
+}
+
+/// Warns if the node listens on IPv4, and the machine has only IPv6. [`check_name`] misses that if the name leads to a
+/// loopback address here, as on Debian. This is no error, because a single node can serve its own machine.
+pub(super) fn find_missing_ipv4(config: &Config) -> Option<String> {
+    let read = |table| fs::read_to_string(table).ok();
+    let listens_on_ipv4 = [config.listen, config.peer_listen]
+        .iter()
+        .any(|listen| listen.ip() == Ipv4Addr::UNSPECIFIED);
+    let (ipv4, ipv6) = (read("/proc/net/fib_trie")?, read("/proc/net/if_inet6")?);
+    (listens_on_ipv4 && has_only_ipv6(&ipv4, &ipv6)).then(|| {
+        format!(
+            "this machine has only IPv6, but the node listens on IPv4, so other machines cannot reach it. \
+             {LISTEN_ON_IPV6}"
+        )
+    })
+}
+
+/// Reads the tables of Linux. Loopback and link-local addresses do not count.
+fn has_only_ipv6(fib_trie: &str, if_inet6: &str) -> bool {
+    // Each address is followed by its routes, and the machine's own have the type LOCAL.
+    let has_ipv4 = fib_trie.split("|-- ").any(|leaf| {
+        let address = leaf.lines().next().and_then(|it| it.parse().ok());
+        let is_reachable = |it: Ipv4Addr| !it.is_loopback() && !it.is_link_local();
+        address.is_some_and(is_reachable) && leaf.contains("host LOCAL")
+    });
+    // The fourth column is the scope.
+    let is_global = |line: &str| line.split_whitespace().nth(3) == Some("00");
+    !has_ipv4 && if_inet6.lines().any(is_global)
 }
 
 /// With `ip_nonlocal_bind`, as for keepalived, any address can be bound. But only an own one is the source of a connection to
@@ -282,6 +312,26 @@ mod tests {
             let found = find_other_machine(&parse(own), &parse(foreign)).is_some();
             assert_eq!(found, is_shared, "{own}, and {foreign}");
         }
+    }
+
+    #[test]
+    fn loopback_and_link_local_addresses_do_not_hide_a_machine_with_only_ipv6() {
+        let leaf = |address, route| format!("     |-- {address}\n        {route}\n");
+        let local = |address| leaf(address, "/32 host LOCAL");
+        let without_ipv4 = "Main:\n  +-- 0.0.0.0/0 3 0 5\n".to_owned()
+            + &leaf("0.0.0.0", "/0 universe UNICAST")
+            + &leaf("127.0.0.0", "/8 host LOCAL")
+            + &local("127.0.0.1")
+            + &local("169.254.3.4")
+            + &leaf("198.51.100.0", "/24 link UNICAST");
+        let with_ipv4 = without_ipv4.clone() + &local("192.0.2.1");
+        let without_ipv6 = "00000000000000000000000000000001 01 80 10 80       lo\n\
+            fe800000000000000000000000000001 02 40 20 80     eth0\n";
+        let with_ipv6 =
+            format!("{without_ipv6}20010db8000000000000000000000001 02 40 00 82     eth0\n");
+        assert!(has_only_ipv6(&without_ipv4, &with_ipv6));
+        assert!(!has_only_ipv6(&with_ipv4, &with_ipv6));
+        assert!(!has_only_ipv6(&without_ipv4, without_ipv6));
     }
 
     #[test]
