@@ -45,6 +45,7 @@ mod text;
 
 use std::process::ExitCode;
 
+use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{
@@ -194,14 +195,18 @@ fn command() -> clap::Command {
 }
 
 fn main() -> ExitCode {
-    let cli = match lenient::ignore_empty_variables(command())
-        .try_get_matches()
-        .and_then(|matches| Cli::from_arg_matches(&matches))
-    {
-        Ok(cli) => cli,
-        Err(error) => return report_usage(&error),
-    };
-    exit::report(run(cli))
+    match parse() {
+        Ok(cli) => exit::report(run(cli)),
+        Err(error) => report_usage(&error),
+    }
+}
+
+fn parse() -> Result<Cli, clap::Error> {
+    let matches = lenient::ignore_empty_variables(command()).try_get_matches()?;
+    let mut cli = Cli::from_arg_matches(&matches)?;
+    cli.connection.is_cluster_id_explicit =
+        matches.value_source("cluster-id") == Some(ValueSource::CommandLine);
+    Ok(cli)
 }
 
 /// Prints a usage error or a help page, and returns the exit code.

@@ -32,6 +32,24 @@ async fn form(directory: &Path, ports: &Cluster, data: &str) -> (Process, Run) {
     (node, status.await)
 }
 
+async fn only_the_option_pins_a_command_with_a_directory(directory: &Path) {
+    let start = format!("export FENCEPOST_CLUSTER_ID={}", "1".repeat(32));
+    let cases = [
+        ("fencepost cluster status --dir .", 0, "led by node"),
+        (
+            "fencepost cluster status --dir . --cluster-id $FENCEPOST_CLUSTER_ID",
+            2,
+            "may answer",
+        ),
+        (
+            "fencepost --cluster-id $FENCEPOST_CLUSTER_ID cluster status --dir .",
+            2,
+            "may answer",
+        ),
+    ];
+    expect(directory, &start, &cases).await;
+}
+
 #[tokio::test]
 async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
     let (directory, ports) = (scratch::in_memory(), Cluster::new(1).await);
@@ -67,6 +85,7 @@ async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
     assert_eq!((status.code, warning), (Some(0), None));
     assert_says(&run(path, "cluster bundle").await, 0, id.trim());
     expect(path, "", &[(AS_APP, 0, "held")]).await;
+    only_the_option_pins_a_command_with_a_directory(path).await;
 
     drop(first);
     let (_second, status) = form(path, &ports, "second").await;
@@ -76,6 +95,12 @@ async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
         (AS_APP, 125, "Pinned applications"),
         (". ./app.env; . ./ops.env; fencepost whoami", 0, "ops"),
         (accept, 0, ""),
+        (&format!("fencepost {STATUS}"), 3, "app.env pins cluster"),
+        (
+            "fencepost cluster status --dir .",
+            0,
+            "app.env pins cluster",
+        ),
         ("fencepost cluster bundle", 0, "app.env pins"),
         (AS_APP, 0, "held"),
     ];

@@ -43,6 +43,10 @@ pub(crate) struct Options {
     )]
     pub(crate) cluster_id: Option<ClusterId>,
 
+    /// `cluster_id` is from the command line, and not from the variable.
+    #[arg(skip)]
+    pub(crate) is_cluster_id_explicit: bool,
+
     /// Connect with TLS, and only to nodes whose certificates come from a CA in this PEM file
     #[arg(long, global = true, env = "FENCEPOST_CA", value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,

@@ -44,7 +44,7 @@ docs/repairing-a-cluster.md has the steps for each change."
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
-    /// The directory of `cluster init`. Commands that call the cluster use its nodes and its operator, instead of --endpoints and your credentials
+    /// The directory of `cluster init`. Commands that call the cluster use its nodes and its operator, instead of --endpoints, your credentials and FENCEPOST_CLUSTER_ID
     #[cfg(feature = "node")]
     #[arg(long, global = true, value_name = "DIR")]
     dir: Option<std::path::PathBuf>,
@@ -111,15 +111,18 @@ async fn call_from(
     let Some(cluster) = client.cluster_id() else {
         return result;
     };
-    let mismatch = directory.check_cluster(cluster);
-    let verdict = match is_strict && mismatch.is_some() {
+    let mut mismatches = Vec::from_iter(directory.check_cluster(cluster));
+    if is_status {
+        mismatches.extend(directory.check_app_pin());
+    }
+    let verdict = match is_strict && !mismatches.is_empty() {
         true => Err(exit::Failure::silent(exit::REFUSED)),
         false => Ok(()),
     };
     let advice = is_status
         .then(|| directory.warn_of_forming(cluster))
         .flatten();
-    crate::output::console::warn(mismatch.into_iter().chain(advice))?;
+    crate::output::console::warn(mismatches.into_iter().chain(advice))?;
     result.and(verdict)
 }
 

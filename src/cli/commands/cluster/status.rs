@@ -29,7 +29,7 @@ Examples:
   fencepost cluster status --strict >/dev/null || echo needs attention
   fencepost cluster status --output json | jq '.nodes[] | select(.condition != \"ready\")'")]
 pub(super) struct Args {
-    /// Exit with code 3 if a member is not ready or has a fault, if the states of two nodes differ, or if --dir belongs to another cluster
+    /// Exit with code 3 if a member is not ready or has a fault, if the states of two nodes differ, or if --dir or its app.env belongs to another cluster
     #[arg(long)]
     pub(super) strict: bool,
 }

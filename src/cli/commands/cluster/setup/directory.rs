@@ -66,6 +66,10 @@ impl Directory {
             cert: Some(self.path.join("ops.pem")),
             key: Some(self.path.join("ops-key.pem")),
             access_token_file: None,
+            // The variable belongs to the endpoints that this replaces.
+            cluster_id: options
+                .cluster_id
+                .filter(|_| options.is_cluster_id_explicit),
             ..*options
         }
     }

@@ -78,6 +78,25 @@ impl Directory {
         }
     }
 
+    /// Returns a warning if `app.env` pins another cluster than that of the directory.
+    pub(crate) fn check_app_pin(&self) -> Option<String> {
+        let (known, path) = (self.known_cluster()?, self.path.join("app.env"));
+        let text = read_text(&path).ok()?;
+        // The file has one line for systemd, and one for shells.
+        let other = text.lines().find_map(|line| {
+            let assignment = line.strip_prefix("export ").unwrap_or(line);
+            let value = assignment.strip_prefix("FENCEPOST_CLUSTER_ID=")?;
+            let id = value.trim().trim_matches(['"', '\'']);
+            (!id.is_empty() && id.parse().ok() != Some(known)).then_some(id)
+        })?;
+        Some(format!(
+            "{} pins cluster {other}, but this directory belongs to cluster {known}, so the applications refuse it. Run \
+             `fencepost cluster bundle --dir {}`, and give them the new file",
+            path.display(),
+            quote(&self.path.display().to_string())
+        ))
+    }
+
     /// Returns a warning if the bundles in this directory could form a second cluster beside the running `cluster`.
     pub(crate) fn warn_of_forming(&self, cluster: ClusterId) -> Option<String> {
         if !are_founders(self.nodes.keys().copied().map(u64::from)) {
