@@ -50,3 +50,15 @@ pub(crate) fn watchdog_of(hold: &Running) -> Pid {
     let pid = watchdogs.into_iter().find(is_child).unwrap();
     Pid::from_raw(pid.parse().unwrap()).unwrap()
 }
+
+/// Creates the program `older-hold ARGUMENTS -- COMMAND`. Like `hold` of 0.1.8, it passes the list of all leases on
+/// without its own.
+pub(crate) const OLDER_HOLD: &str = r#"cat >older-hold <<'END'
+#!/bin/bash
+arguments=()
+while [ "$1" != -- ]; do arguments+=("$1"); shift; done
+shift
+exec fencepost hold "${arguments[@]}" -- \
+    env -u FENCEPOST_ALL_LEASES ${FENCEPOST_ALL_LEASES+"FENCEPOST_ALL_LEASES=$FENCEPOST_ALL_LEASES"} "$@"
+END
+chmod +x older-hold"#;

@@ -7,7 +7,7 @@
 //!
 //! - To take a lock: [`holder`] names the holder, [`queue`] waits for its turn, and [`granted`] prints the grant.
 //! - To take the lock of another process: [`tickets`].
-//! - To recognize a grant of the enclosing `hold`: [`outer_hold`].
+//! - To recognize a grant of an enclosing `hold`: [`outer_hold`].
 //! - To recognize a shared lock: [`shared_lock`].
 //! - To act on a grant later: [`grant_notes`] remembers its holder, and [`target_grant`] reports the outcome.
 //! - To judge the cluster: [`quorum`] reads one status, [`answers`] asks every node, and [`health`] finds how many

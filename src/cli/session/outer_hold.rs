@@ -1,28 +1,58 @@
-//! The grants of the `hold` that runs this command, as its environment names them.
+//! The leases of the `hold` commands that enclose this process, as its environment names them.
 
-use fencepost_core::{resource::ResourceName, token::TokenValue};
+use std::env;
+
+use fencepost_core::{resource::ResourceName, sequencer::Sequencer, token::TokenValue};
 use serde_json::Value;
 
 pub(crate) const SEQUENCER_VARIABLE: &str = "FENCEPOST_SEQUENCER";
 pub(crate) const SEVERAL_VARIABLE: &str = "FENCEPOST_SEQUENCERS";
+pub(crate) const ALL_VARIABLE: &str = "FENCEPOST_ALL_LEASES";
+
+/// The list can lack the leases of the innermost `hold`, because versions before 0.1.9 only pass it on.
+const VARIABLES: [&str; 3] = [ALL_VARIABLE, SEVERAL_VARIABLE, SEQUENCER_VARIABLE];
 
 /// Returns whether this process runs directly below a `hold` that has this grant.
+pub(crate) fn is_held_by_parent(resource: &ResourceName, token: TokenValue) -> bool {
+    let leases = [SEVERAL_VARIABLE, SEQUENCER_VARIABLE].map(read);
+    let mut leases = leases.iter().flatten().flatten();
+    leases.any(|lease| lease.resource == *resource && lease.token == token)
+}
+
+/// Returns whether any enclosing `hold` has this grant.
 pub(crate) fn is_held_by_outer(resource: &ResourceName, token: TokenValue) -> bool {
-    sequencers().iter().any(|outer| {
-        outer["resource"] == resource.as_str() && outer["token"] == token.to_string().as_str()
-    })
+    known_leases().any(|lease| lease.resource == *resource && lease.token == token)
 }
 
-/// The resources for which the `hold` directly above this process has a token.
-pub(crate) fn resources() -> Vec<ResourceName> {
-    let resource = |outer: &Value| outer["resource"].as_str()?.parse::<ResourceName>().ok();
-    sequencers().iter().filter_map(resource).collect()
+/// The enclosing leases that the environment names, for messages. Some may be missing, and some appear twice.
+pub(crate) fn known_leases() -> impl Iterator<Item = Sequencer> {
+    VARIABLES.into_iter().filter_map(read).flatten()
 }
 
-fn sequencers() -> Vec<Value> {
-    let read = |name| serde_json::from_str::<Value>(&std::env::var(name).ok()?).ok();
-    match read(SEQUENCER_VARIABLE).or_else(|| read(SEVERAL_VARIABLE)) {
-        Some(Value::Array(several)) => several,
-        single => single.into_iter().collect(),
+/// Returns all enclosing leases, some of them twice, or the name of a variable that is not valid.
+pub(crate) fn all_leases() -> Result<Vec<Sequencer>, &'static str> {
+    let mut leases = Vec::new();
+    for variable in VARIABLES {
+        leases.extend(read(variable).ok_or(variable)?);
     }
+    Ok(leases)
+}
+
+/// Returns `None` if the variable is not valid. An empty one counts as not set.
+fn read(variable: &str) -> Option<Vec<Sequencer>> {
+    let Some(text) = env::var_os(variable).filter(|text| !text.is_empty()) else {
+        return Some(Vec::new());
+    };
+    match serde_json::from_str(text.to_str()?).ok()? {
+        Value::Array(several) => several.iter().map(parse_lease).collect(),
+        single => Some(vec![parse_lease(&single)?]),
+    }
+}
+
+pub(crate) fn parse_lease(lease: &Value) -> Option<Sequencer> {
+    Some(Sequencer {
+        issuer: lease["issuer"].as_str()?.parse().ok()?,
+        resource: lease["resource"].as_str()?.parse().ok()?,
+        token: lease["token"].as_str()?.parse().ok()?,
+    })
 }

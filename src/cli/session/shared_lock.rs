@@ -46,10 +46,22 @@ fn belongs_to(resource: &ResourceName, name: &ResourceName) -> bool {
     lock_of(resource).is_some_and(|(lock, _)| lock == *name)
 }
 
-/// Returns whether this process runs directly below a `hold` of either side of the shared lock `name`.
+/// Returns whether this process runs below a `hold` of either side of the shared lock `name`.
 pub(crate) fn is_inside(name: &ResourceName) -> bool {
-    let resources = outer_hold::resources();
-    resources.iter().any(|it| belongs_to(it, name))
+    outer_hold::known_leases().any(|lease| belongs_to(&lease.resource, name))
+}
+
+/// Returns a warning if a command takes a resource of a shared lock as an ordinary lock. The error of a required fence
+/// names such a resource.
+pub(crate) fn warn_of_part(resource: &ResourceName) -> Option<String> {
+    let (name, side) = lock_of(resource)?;
+    SharedLockNames::new(&name).ok()?;
+    let (resource, name) = (quote(resource.as_str()), quote(name.as_str()));
+    Some(format!(
+        "{resource} has the name of a part of the shared lock {name}, but this command does not wait for its other \
+         side\n  To take the shared lock, use `fencepost hold {name} --{}`.",
+        side.as_str()
+    ))
 }
 
 /// The grants of a shared lock, for messages. Their holders work, or wait for the other side.
@@ -75,6 +87,10 @@ impl SharedGrants {
         shared.retain(|grant| names.slot_of(&grant.resource).is_some());
         shared.sort_by_key(|grant| grant.token);
         Ok(Self { exclusive, shared })
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &LiveGrant> {
+        self.exclusive.iter().chain(&self.shared)
     }
 }
 

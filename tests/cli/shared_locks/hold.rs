@@ -32,6 +32,47 @@ async fn unfit_arguments_are_refused_with_the_reason_before_any_call() {
 }
 
 #[tokio::test]
+async fn a_likely_mistake_gets_one_warning_and_the_command_runs() {
+    let node = node().await;
+    let slash = "the shared lock a/ ends with a slash, so it is a different lock from a\n";
+    for (options, warning) in [
+        ("a --exclusive --at-least 1s", "--at-least with --exclusive"),
+        ("a/ --exclusive", slash),
+        ("a/ --shared", slash),
+        ("a/exclusive", "use `fencepost hold a --exclusive`"),
+        ("b a/shared/7", "use `fencepost hold a --shared`"),
+        ("a --exclusive", ""),
+        ("a/ --at-least 1s", ""),
+        ("a/exclusive --shared", ""),
+        ("a/shared/256", ""),
+    ] {
+        let line = format!("hold {options} --endpoints {} -- echo runs", node.address);
+        let run = fencepost(&Vec::from_iter(line.split(' '))).await;
+        assert_eq!((run.code, run.stdout.as_str()), (Some(0), "runs\n"));
+        // A warning has a second line with its remedy. The library's own warning would be a third.
+        let lines = if warning.is_empty() { 0 } else { 2 };
+        assert!(
+            run.stderr.contains(warning) && run.stderr.lines().count() == lines,
+            "{options}: {}",
+            run.stderr
+        );
+    }
+    let run = fencepost(&["acquire", "a/exclusive", "--endpoints", &node.address]).await;
+    assert_says(&run, 0, "a part of the shared lock a");
+}
+
+#[tokio::test]
+async fn a_plain_lock_around_the_exclusive_side_prevents_a_second_run_and_blocks_no_worker() {
+    let script = "collect() {
+            fencepost hold $R-collect --at-least 5m --conflict-exit-code 0 -- \\
+                fencepost hold $R --exclusive --wait 10m -- echo collected
+        }
+        echo $({ collect; collect; fencepost hold $R --shared -- echo uploaded; } 2>&1 | tr '\\n' ,)";
+    let script = format!("printf :; {script}");
+    expect_with_node(&[(&script, 0, ":collected,uploaded,")]).await;
+}
+
+#[tokio::test]
 async fn an_exclusive_command_gets_257_fences_and_no_single_token() {
     let node = node().await;
     // 149 characters and 360 bytes are near both limits.

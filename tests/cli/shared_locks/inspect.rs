@@ -71,3 +71,33 @@ async fn a_failed_read_of_the_shared_lock_is_only_a_warning() {
     assert_says(&run, 0, "cannot tell whether jobs is a shared lock");
     assert_eq!(run.json()["free"], true);
 }
+
+#[tokio::test]
+async fn history_and_revoke_name_the_resources_of_a_shared_lock() {
+    let follow_advice = |resource| {
+        format!(
+            "token=$(take {resource} ann); fencepost revoke $R $token 2>log || test $? = 3
+            $(grep -o 'fencepost revoke .*' log) >/dev/null; fencepost inspect $R/{resource}"
+        )
+    };
+    expect_with_node(&[
+        (
+            "fencepost history catalog",
+            0,
+            "its resources: catalog/exclusive, and catalog/shared/0 to catalog/shared/255.",
+        ),
+        (
+            "fencepost history catalog/exclusive | grep -c shared",
+            1,
+            "0",
+        ),
+        (&follow_advice("shared/17"), 0, "is free"),
+        (&follow_advice("exclusive"), 0, "is free"),
+        (
+            "take shared/1 ann; fencepost revoke $R $(take other ben) 2>&1 | grep -c shared",
+            1,
+            "0",
+        ),
+    ])
+    .await;
+}

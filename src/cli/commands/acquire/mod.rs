@@ -12,14 +12,15 @@ use fencepost::{
 use fencepost_core::grant::{LeftHow, Ttl};
 use fencepost_core::resource::{Holder, ResourceName};
 
-use crate::output::OutputFormat;
 use crate::output::exit::{self, Failure, REFUSED};
 use crate::output::json::{EndedJson, HeldJson, LeftJson};
+use crate::output::{OutputFormat, console};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::grant_notes::GrantNotes;
 use crate::session::granted::{self, GrantedJson};
 use crate::session::holder;
 use crate::session::queue::{self, QueuedAcquire};
+use crate::session::shared_lock;
 use crate::text::duration;
 use crate::text::shell::quote;
 
@@ -78,6 +79,7 @@ pub(crate) struct Args {
 /// Acquires the resource. A replayed or queued grant is renewed immediately, see [`granted()`].
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let resource = args.resource.clone();
+    let _ = console::warn(shared_lock::warn_of_part(&resource));
     let holder = match args.no_take_over {
         true => caller.client.unique_holder(args.holder.given()),
         false => args.holder.holder(),

@@ -2,11 +2,14 @@
 
 use std::io::{self, Write};
 
+use fencepost::SharedLockNames;
+
 use super::report::{Ending, Gap, HistoryReport, PastGrant, Source};
 use super::time::Time;
 use crate::output::console::{self, pluralize};
 use crate::output::table::{Align, Columns};
 use crate::output::{OutputFormat, exit};
+use crate::session::shared_lock::lock_of;
 use crate::text::shell::quote;
 use crate::text::time::utc;
 
@@ -31,7 +34,9 @@ pub(super) fn print(report: &HistoryReport, format: OutputFormat) -> exit::Comma
 
 fn write_grants(out: &mut impl Write, report: &HistoryReport) -> io::Result<()> {
     if report.grants.is_empty() {
-        return writeln!(out, "No grant of {} was found.", quote(&report.resource));
+        writeln!(out, "No grant of {} was found.", quote(&report.resource))?;
+        let note = shared_lock_note(&report.resource);
+        return note.map_or(Ok(()), |note| writeln!(out, "{note}"));
     }
     let header = ["TOKEN", "FROM", "TO", "ENDED", "HOLDER"].map(str::to_owned);
     let rows = [header].into_iter().chain(report.grants.iter().map(cells));
@@ -45,6 +50,22 @@ fn write_grants(out: &mut impl Write, report: &HistoryReport) -> io::Result<()> 
         }
     }
     Ok(())
+}
+
+/// Nothing shows that a name is that of a shared lock, once its holders have left.
+fn shared_lock_note(resource: &str) -> Option<String> {
+    let name = resource.parse().ok()?;
+    if lock_of(&name).is_some() {
+        return None;
+    }
+    let names = SharedLockNames::new(&name).ok()?;
+    let slot = |number: u8| quote(&format!("{}{number}", names.slots_prefix()));
+    Some(format!(
+        "If it is a shared lock, ask for its resources: {}, and {} to {}.",
+        quote(names.exclusive().as_str()),
+        slot(0),
+        slot(255)
+    ))
 }
 
 fn cells(grant: &PastGrant) -> [String; 5] {

@@ -14,7 +14,7 @@ use tokio::{
     signal::unix,
 };
 
-use super::locks::Locks;
+use super::locks::{self, Locks};
 use super::process_tag::{self, Daemons, ProcessTag};
 use super::{HELPER, exec, orphans};
 
@@ -37,6 +37,23 @@ pub(super) fn helper_command(arguments: &[&str]) -> io::Result<Command> {
         .process_group(0)
         .kill_on_drop(true);
     Ok(command)
+}
+
+/// Starts `helper` with the variables of `locks`. The list of all leases never keeps it from starting.
+fn spawn_with(locks: &Locks, helper: &mut Command) -> io::Result<Child> {
+    locks.export(helper);
+    let reason = match locks.export_all(helper) {
+        Ok(()) => match helper.spawn() {
+            // The system also limits the arguments and the variables together.
+            Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => {
+                "the arguments and the environment leave no room for the leases".to_owned()
+            }
+            result => return result,
+        },
+        Err(reason) => reason,
+    };
+    locks::export_incomplete(&reason, helper);
+    helper.spawn()
 }
 
 /// The id of a child that has not been reaped.
@@ -74,8 +91,7 @@ impl CommandProcesses {
             .arg("--")
             .args(command)
             .env(ProcessTag::VARIABLE, &tag.0);
-        locks.export(&mut helper);
-        let process = helper.spawn()?;
+        let process = spawn_with(locks, &mut helper)?;
         let group = pid_of(&process);
         let group = group.ok_or_else(|| io::Error::other("the command has no process id"))?;
         Ok(Self {

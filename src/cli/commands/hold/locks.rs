@@ -1,6 +1,6 @@
 //! The locks under which the command runs: one, or several that count as lost when any of them is.
 
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
 use fencepost::{BootInstant, HeldLock, LockLost};
 use fencepost_core::{limits::ISSUER_NAME_CHARS_MAX, resource::ResourceName, sequencer::Sequencer};
@@ -8,7 +8,8 @@ use futures_util::future::select_all;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::session::outer_hold::{SEQUENCER_VARIABLE, SEVERAL_VARIABLE};
+use crate::output::console;
+use crate::session::outer_hold::{self, ALL_VARIABLE, SEQUENCER_VARIABLE, SEVERAL_VARIABLE};
 use crate::text::shell::quote;
 
 const SINGLE_VARIABLES: [&str; 4] = [
@@ -17,6 +18,12 @@ const SINGLE_VARIABLES: [&str; 4] = [
     "FENCEPOST_ISSUER",
     SEQUENCER_VARIABLE,
 ];
+
+/// Linux starts no program with a longer variable (`MAX_ARG_STRLEN`).
+pub(super) const VARIABLE_BYTES_MAX: usize = 128 << 10;
+
+/// Replaces a list that would lack a lease. It is neither JSON nor empty, so a script fails instead of omitting a fence.
+const INCOMPLETE: &str = "incomplete";
 
 pub(super) enum Locks {
     Single(HeldLock),
@@ -48,7 +55,14 @@ impl Locks {
         names.join(", ")
     }
 
-    /// Puts the tokens into the environment of `command`, and removes those of an outer `hold`.
+    fn sequencers(&self) -> Vec<Sequencer> {
+        match self {
+            Self::Exclusive(_, sequencers) => sequencers.clone(),
+            _ => Vec::from_iter(self.all().iter().map(|lock| lock.sequencer().clone())),
+        }
+    }
+
+    /// Puts the tokens into the environment of `command`. They replace those of an outer `hold`.
     pub(super) fn export(&self, command: &mut Command) {
         match self {
             Self::Single(lock) => {
@@ -62,9 +76,30 @@ impl Locks {
                 command.envs(SINGLE_VARIABLES.into_iter().zip(values));
                 command.env_remove(SEVERAL_VARIABLE);
             }
-            Self::Several(locks) => export_several(locks.iter().map(HeldLock::sequencer), command),
-            Self::Exclusive(_, sequencers) => export_several(sequencers.iter(), command),
+            Self::Several(_) | Self::Exclusive(..) => export_several(&self.sequencers(), command),
         }
+    }
+
+    /// Puts these leases and all enclosing ones into the environment of `command`. An error says why that is not
+    /// possible; pass it to [`export_incomplete`].
+    pub(super) fn export_all(&self, command: &mut Command) -> Result<(), String> {
+        let mut leases = outer_hold::all_leases().map_err(|variable| {
+            format!("the inherited {variable} is not a valid list of leases")
+        })?;
+        leases.extend(self.sequencers());
+        // Transactions lock marks in the order of the names. If a resource has two tokens, the older lease has ended, and
+        // its fence fails after that of the newer one.
+        leases.sort_by_cached_key(|lease| {
+            let issuer = lease.issuer.as_str().to_owned();
+            (lease.resource.clone(), Reverse(lease.token), issuer)
+        });
+        leases.dedup();
+        let list = Value::from_iter(leases.iter().map(sequencer_json)).to_string();
+        if format!("{ALL_VARIABLE}={list}\0").len() > VARIABLE_BYTES_MAX {
+            return Err("the leases exceed the limit of 128 KiB for a variable".to_owned());
+        }
+        command.env(ALL_VARIABLE, list);
+        Ok(())
     }
 
     pub(super) fn are_held(&self) -> bool {
@@ -104,8 +139,17 @@ impl Locks {
     }
 }
 
-fn export_several<'a>(sequencers: impl Iterator<Item = &'a Sequencer>, command: &mut Command) {
-    let sequencers: Value = sequencers.map(sequencer_json).collect();
+/// Marks the list of all leases as unusable, and warns of that. The command may not need the list, so it still starts.
+pub(super) fn export_incomplete(reason: &str, command: &mut Command) {
+    command.env(ALL_VARIABLE, INCOMPLETE);
+    let _ = console::warn([format!(
+        "{ALL_VARIABLE} is set to `{INCOMPLETE}`, because {reason}\n  \
+         The command runs, but a script that fences with this variable will fail."
+    )]);
+}
+
+fn export_several(sequencers: &[Sequencer], command: &mut Command) {
+    let sequencers: Value = sequencers.iter().map(sequencer_json).collect();
     command.env(SEVERAL_VARIABLE, sequencers.to_string());
     for name in SINGLE_VARIABLES {
         command.env_remove(name);

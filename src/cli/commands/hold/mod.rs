@@ -18,6 +18,7 @@ mod job_control;
 mod lease_end;
 mod locks;
 mod maximum;
+mod nesting;
 mod orphans;
 mod process_tag;
 mod relay;
@@ -71,9 +72,12 @@ With --shared or --exclusive, the resource is a shared lock: up to 256 commands 
 one with --exclusive runs alone. The first exclusive command that waits keeps later shared ones out, so give both \
 sides a --wait. Unlike in flock, a hold without these options takes another lock, which excludes neither side.
 
-A shared command gets the usual variables for a slot, such as RESOURCE/shared/7. An exclusive command gets only \
+A shared command gets the usual variables for a slot, such as RESOURCE/shared/7. An exclusive command instead gets \
 FENCEPOST_SEQUENCERS, with 257 entries. It presents all of them in each transaction, so that the database refuses \
 a paused holder of either side. docs/command-line.md has a script for this.
+
+If one hold runs another, these variables describe only the inner one. FENCEPOST_ALL_LEASES is a JSON array with \
+the leases of the inner hold and of all enclosing ones.
 
 With --resume, the command takes over a lock from another process, and gets a new token. That process creates \
 the ticket with `fencepost detach` or a client library. If several processes resume the same ticket, at most one \
@@ -96,7 +100,9 @@ On macOS, fencepost can end only the command's process group. A process that lea
 a script starts with `timeout`, keeps running without the lock.
 
 If several machines start a job on the same schedule, use --at-least. Otherwise a short job can finish before a \
-machine with a late clock starts it, and so run twice.
+machine with a late clock starts it, and so run twice. The minimum hold also outlasts a failure, so a retry of \
+the whole hold finds the resource locked. Retry inside the command, and turn the scheduler's retries off. With \
+--exclusive, the minimum hold would block all shared commands, so put it on a plain hold around the exclusive one.
 
 Exit codes: that of the command, or 128 + the signal that ended it. fencepost itself exits with:
   121  Some processes of the command could not be ended.
@@ -319,6 +325,7 @@ async fn hold(
         grace: grace(&args)?,
     };
     check_combinations(&args)?;
+    let _ = console::warn(shared_lock::warnings(&args));
     if args.resume.is_some()
         && let Err(failure) = runnable::check(&args.command[0])
     {
@@ -329,6 +336,7 @@ async fn hold(
         biased;
         signal = signals.recv_terminating() => Err(signal),
         acquired = request::acquire(&args, &caller) => Ok(acquired),
+        never = nesting::warn_if_blocked(&args, &caller) => match never {},
     };
     let locks = match result {
         Ok(acquired) => match acquired? {

@@ -5,14 +5,12 @@ use std::time::Duration;
 use fencepost::{Client, HoldError, SharedLockNames};
 use fencepost_core::resource::ResourceName;
 
-use super::locks::{self, Locks};
+use super::locks::{self, Locks, VARIABLE_BYTES_MAX};
 use super::{Args, print_notice};
 use crate::output::exit::{Failure, HOLD_FAILED};
-use crate::session::shared_lock::Side;
+use crate::session::shared_lock::{Side, warn_of_part};
 use crate::text::duration;
-
-/// Linux starts no program with a longer variable (`MAX_ARG_STRLEN`).
-const VARIABLE_BYTES_MAX: usize = 128 << 10;
+use crate::text::shell::quote;
 
 /// How often a failed hold checks whether its release has ended. The check makes no call.
 const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,6 +51,32 @@ fn check_name(name: &ResourceName, side: Side) -> Result<(), Failure> {
             .hint("The variable repeats the name 257 times. Use a name of at most 300 bytes."));
     }
     Ok(())
+}
+
+/// Returns warnings about arguments that work, but probably not as the user expects.
+pub(super) fn warnings(args: &Args) -> Vec<String> {
+    let Some((name, side)) = args.shared_lock() else {
+        let ordinary = args.resources.iter().filter(|_| args.slots.is_none());
+        return ordinary.filter_map(warn_of_part).collect();
+    };
+    let mut warnings = Vec::new();
+    let lock = quote(name.as_str());
+    if side == Side::Exclusive && args.at_least.is_some() {
+        warnings.push(format!(
+            "--at-least with --exclusive blocks all shared holders of {lock} for that time, even if this process dies \
+             while it waits\n  \
+             Put the minimum hold on a separate plain lock, and run `fencepost hold {lock} --exclusive` inside it."
+        ));
+    }
+    let without_slash = name.as_str().trim_end_matches('/');
+    if without_slash != name.as_str() && !without_slash.is_empty() {
+        warnings.push(format!(
+            "the shared lock {lock} ends with a slash, so it is a different lock from {}\n  \
+             Only access rules need the slash.",
+            quote(without_slash)
+        ));
+    }
+    warnings
 }
 
 pub(super) async fn acquire(

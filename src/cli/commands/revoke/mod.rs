@@ -11,15 +11,17 @@ mod survey;
 mod sweep;
 mod waiters;
 
-use fencepost::RevokeOutcome;
+use fencepost::{ErrorKind, RevokeOutcome};
 use fencepost_core::resource::{ResourceName, RevokeReason};
 use fencepost_core::token::TokenValue;
 
 use self::bulk::Mode;
 use self::selection::Selection;
-use crate::output::exit;
+use crate::output::exit::{self, Failure};
 use crate::session::caller::{Caller, NextStep};
+use crate::session::queue;
 use crate::session::target_grant::{REPEAT_ADVICE, TargetGrant};
+use crate::text::shell::quote;
 
 #[derive(Debug, clap::Args)]
 #[command(override_usage = "fencepost revoke [OPTIONS] <RESOURCE> <TOKEN>
@@ -82,7 +84,17 @@ async fn revoke_one(
 ) -> exit::CommandResult {
     let outcome = caller.client.revoke(resource, token, reason).await;
     let grant = TargetGrant { resource, token };
-    match outcome.map_err(|error| caller.report_error(&error, &NextStep::repeat(REPEAT_ADVICE)))? {
+    let outcome = match outcome {
+        Ok(outcome) => outcome,
+        Err(error) => {
+            let failure = caller.report_error(&error, &NextStep::repeat(REPEAT_ADVICE));
+            return Err(match error.kind() {
+                ErrorKind::Refused => explain_shared(failure, caller, &grant).await,
+                _ => failure,
+            });
+        }
+    };
+    match outcome {
         RevokeOutcome::Revoked => {
             let human = format!("Revoked the grant of {} with token {token}.", grant.name());
             caller.print(&human, &grant.json("revoked"))
@@ -91,5 +103,18 @@ async fn revoke_one(
             grant.refuse_ended(caller, &ended, "There was nothing to revoke.")
         }
         RevokeOutcome::Unknown => grant.refuse_unknown(caller, None).await,
+    }
+}
+
+/// Adds the right command if the token belongs to a shared lock, which `inspect` shows under the name of the lock.
+async fn explain_shared(failure: Failure, caller: &Caller, target: &TargetGrant<'_>) -> Failure {
+    let grants = queue::find_shared_grants(caller, target.resource).await;
+    let (name, token) = (target.name(), target.token);
+    match grants.all().find(|grant| grant.token.value() == token) {
+        Some(grant) => failure.hint(format_args!(
+            "{name} is a shared lock, so name the holder's resource: fencepost revoke {} {token}",
+            quote(grant.resource.as_str())
+        )),
+        None => failure,
     }
 }

@@ -9,10 +9,9 @@ use serde_json::Value;
 
 use crate::output::console;
 use crate::output::exit::{Failure, USAGE};
+use crate::session::outer_hold::{SEVERAL_VARIABLE, parse_lease};
 use crate::session::shared_lock::{self, Side};
 use crate::text::shell::quote;
-
-const SEVERAL_VARIABLE: &str = "FENCEPOST_SEQUENCERS";
 
 // The options do not override single variables, because that would present one lock's token as that of another.
 #[derive(Debug, clap::Args)]
@@ -99,17 +98,10 @@ fn held_locks() -> Result<Vec<Sequencer>, Failure> {
             issuer: variable("FENCEPOST_ISSUER")?,
         }]);
     }
-    let parse = |lock: &Value| {
-        Some(Sequencer {
-            issuer: lock["issuer"].as_str()?.parse().ok()?,
-            resource: lock["resource"].as_str()?.parse().ok()?,
-            token: lock["token"].as_str()?.parse().ok()?,
-        })
-    };
     let list: Value = variable(SEVERAL_VARIABLE)?;
     let locks = list
         .as_array()
-        .and_then(|locks| locks.iter().map(parse).collect());
+        .and_then(|locks| locks.iter().map(parse_lease).collect());
     locks.ok_or_else(|| {
         unusable(
             SEVERAL_VARIABLE,
