@@ -1,4 +1,4 @@
-//! A command that runs for long names the changed files that it cannot use.
+//! A command that runs for long names the changed files that it cannot use, and a refused one gives fitting advice.
 
 use fencepost_testing::{
     binary::fencepost,
@@ -6,7 +6,7 @@ use fencepost_testing::{
 };
 use tokio::net::TcpListener;
 
-use crate::secured_node::expect;
+use crate::secured_node::{expect, secured_node};
 
 /// Waits for two reads of the files, which takes 10 s.
 #[tokio::test]
@@ -25,4 +25,25 @@ async fn an_unusable_token_and_an_unusable_ca_are_reported() {
     let warnings = [(); 2].map(|()| list.wait_for("cannot be used")).concat();
     assert!(warnings.contains("the old token stays"), "{warnings}");
     assert!(warnings.contains("the TLS files"), "{warnings}");
+}
+
+#[tokio::test]
+async fn only_a_caller_without_credentials_is_asked_for_them() {
+    let (cluster, export) = secured_node().await;
+    let start = format!("{export}; unset FENCEPOST_CERT FENCEPOST_KEY");
+    let check = "Check that your credentials are for this cluster";
+    let cases = [
+        ("fencepost whoami", 3, "Identify yourself with"),
+        (
+            "fencepost token --file t; fencepost whoami --access-token-file t",
+            3,
+            check,
+        ),
+        (
+            "fencepost cert client new.test --out new; fencepost whoami --cert new.pem --key new-key.pem",
+            3,
+            check,
+        ),
+    ];
+    expect(cluster.layout.dir(), &start, &cases).await;
 }

@@ -69,6 +69,8 @@ pub(crate) struct Caller {
     /// The node in `--endpoints`, if there is exactly one.
     pub(crate) only_node: Option<Address>,
     pub(crate) has_tls: bool,
+    /// The options name a certificate or an access token.
+    has_credentials: bool,
 }
 
 impl Caller {
@@ -115,6 +117,7 @@ impl Caller {
             output: options.output,
             only_node,
             has_tls: options.ca.is_some(),
+            has_credentials: options.cert.is_some() || options.access_token_file.is_some(),
         })
     }
 
@@ -154,7 +157,7 @@ impl Caller {
 
     /// Reports a failed call. `next` tells people and scripts how to resolve an unknown outcome.
     pub(crate) fn report_error(&self, error: &Error, next: &NextStep) -> Failure {
-        let failure = explain(error, next, self.client.cluster_id().is_some());
+        let failure = explain(error, next, self);
         if self.output == OutputFormat::Json {
             let printed = self.print("", &FailedJson::new(error, next));
             if let Err(unwritable) = printed {
@@ -185,7 +188,7 @@ impl Caller {
             (failed.can_have_had_effect, failed.next) = (true, &next.command);
             next.add_to(Failure::new(exit::UNKNOWN_OUTCOME, error))
         } else {
-            explain(error, next, self.client.cluster_id().is_some())
+            explain(error, next, self)
         };
         if self.output == OutputFormat::Human {
             return failure;
@@ -293,9 +296,9 @@ fn is_unknown(error: &Error) -> bool {
     )
 }
 
-/// Returns the error message with advice on what to do next. `answered` is true if any node of the cluster
-/// has responded.
-fn explain(error: &Error, next: &NextStep, answered: bool) -> Failure {
+/// Returns the error message with advice on what to do next.
+fn explain(error: &Error, next: &NextStep, caller: &Caller) -> Failure {
+    let answered = caller.client.cluster_id().is_some();
     let message = error.to_string();
     // The node's message may already contain this advice.
     let has_advice = message.contains("`fencepost cluster status`");
@@ -335,6 +338,8 @@ fn explain(error: &Error, next: &NextStep, answered: bool) -> Failure {
                 None => failure.hint("Start a new watch, then run `fencepost list`."),
             }
         }
+        ErrorKind::Denied if is_unknown(error) && caller.has_credentials => failure
+            .hint("Check that your credentials are for this cluster, and that the access file of each node has them."),
         ErrorKind::Denied if is_unknown(error) => {
             failure.hint("Identify yourself with --cert and --key, or with --access-token-file.")
         }
