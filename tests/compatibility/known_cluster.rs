@@ -68,6 +68,12 @@ fn a_directory_notices_another_cluster_and_its_bundles_stay_marked() {
 
         // The directory now accepts the new cluster. A bundle without the mark would still cause a warning.
         fs::remove_file(shell.path("prod/cluster-id")).unwrap();
+        if shell.path("prod/pin-cluster-id").exists() {
+            // Its applications still pin the old one. `cluster bundle` would correct that, but also mark the bundles.
+            let (expected, warning) = (format!("app.env pins cluster {}", known.trim()), status(3));
+            assert!(warning.contains(&expected), "{warning}");
+            fs::remove_file(shell.path("prod/app.env")).unwrap();
+        }
         // A busy machine adds its own warnings.
         assert_eq!(status(0).lines().find(|it| !it.contains("CPU time")), None);
     }
@@ -75,6 +81,7 @@ fn a_directory_notices_another_cluster_and_its_bundles_stay_marked() {
 
 #[test]
 fn a_directory_pins_its_applications_only_after_it_has_opted_in() {
+    let mut pinned_by_release = Vec::new();
     for archive in recorded(ARCHIVE) {
         let shell = unpack(&archive);
         let id = read(&shell.path("prod/cluster-id"));
@@ -89,9 +96,11 @@ fn a_directory_pins_its_applications_only_after_it_has_opted_in() {
             }
         };
         let was_pinned = pin.exists();
+        pinned_by_release.push(was_pinned);
         check();
         assert_eq!(pin.exists(), was_pinned);
         fs::write(&pin, "").unwrap();
         check();
     }
+    assert!(pinned_by_release.contains(&true) && pinned_by_release.contains(&false));
 }

@@ -9,6 +9,7 @@ mod interface;
 mod join;
 mod known_cluster;
 mod recorded_cluster;
+mod shared_lock;
 mod shell;
 
 use std::{fs, path::Path};

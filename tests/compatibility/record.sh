@@ -48,6 +48,10 @@ if [[ $("$binary" guard sql --help) == *--idle-timeout* ]]; then
     "$binary" guard sql --dialect postgres --guard-table fencing_marks --no-triggers --idle-timeout 5m >"$work/record/idle-timeout.sql"
     ./record-known-cluster.sh "$binary" "$network.3" "$work/record/known-cluster.tar.gz"
 fi
+# Releases before 0.1.8 have no shared locks.
+if [[ $("$binary" hold --help) == *--exclusive* ]]; then
+    ./record-shared-lock.sh "$binary" "$network.4" "$work/record/shared-lock.json"
+fi
 
 tests=(interface::)
 # The first release has no access control, and its nodes do not talk to later ones.

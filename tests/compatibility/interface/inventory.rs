@@ -8,7 +8,7 @@ use std::{
 use serde_json::{Value, json};
 
 /// JSON fields whose values programs compare with fixed words.
-const KEYWORDS: [&str; 9] = [
+const KEYWORDS: [&str; 10] = [
     "outcome",
     "how",
     "kind",
@@ -17,12 +17,14 @@ const KEYWORDS: [&str; 9] = [
     "op",
     "result",
     "method",
+    "side",
     "v",
 ];
 
 /// JSON fields that may be null or empty, depending on timing. Only their names are listed.
-const VARYING: [&str; 9] = [
+const VARYING: [&str; 10] = [
     "errors",
+    "warnings",
     "log_entries",
     "alone_us",
     "beside_us",

@@ -4,6 +4,7 @@ use std::fs;
 
 use fencepost_testing::{nodes::pages, waiting::block_until};
 use rustix::process::Signal;
+use serde_json::json;
 use ureq::tls::{Certificate, TlsConfig};
 
 use super::{
@@ -267,6 +268,41 @@ fn inspection_and_slots_keep_their_fields() {
         "cluster replace-node 9",
     );
     assert_nothing_vanished("json-inspection.txt", &session.offered);
+}
+
+#[test]
+fn shared_locks_keep_their_fields() {
+    let mut session = Session::start(shell(), "");
+    for side in ["--shared", "--exclusive"] {
+        let environment = session.shell.text(&format!("hold a {side} -- env"));
+        for (name, value) in environment.lines().filter_map(|line| line.split_once('=')) {
+            if name.starts_with("FENCEPOST_") {
+                session.offered.add(&format!("hold {side}"), name);
+            }
+            if ["FENCEPOST_SEQUENCER", "FENCEPOST_SEQUENCERS"].contains(&name) {
+                let leases = json!({ "value": parse(value) });
+                session.offered.add_json(name, &leases);
+            }
+        }
+    }
+    let refuse = |session: &mut Session, side: &str| {
+        for (how, wait) in [("held", ""), ("waited out", "--wait 1s")] {
+            let line = format!("hold a {side} {wait} -- true");
+            session.run(&format!("hold {side}, {how}"), &line);
+        }
+    };
+    session.shell.text("acquire a/shared/0 --ttl 1h");
+    refuse(&mut session, "--exclusive");
+    // The first waits for the shared holder, and the second in the queue behind it.
+    let wait = "hold a --exclusive --wait 1h -- true";
+    let _waiters = [session.shell.start(wait), session.shell.start(wait)];
+    block_until("both exclusive callers wait", || {
+        let lock = &session.shell.json("inspect a")["shared_lock"];
+        lock["waiting"][0].is_object() && lock["queued"][0].is_object()
+    });
+    session.run("inspect, shared lock", "inspect a");
+    refuse(&mut session, "--shared");
+    assert_nothing_vanished("json-shared-locks.txt", &session.offered);
 }
 
 #[test]
