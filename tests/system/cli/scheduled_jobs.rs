@@ -5,12 +5,16 @@ use std::path::Path;
 use fencepost_testing::{
     binary::{self, clean_command, fencepost},
     fake::{Action, FakeNode},
+    markdown,
+    nodes::Cluster,
     running::{Running, processes_naming},
     waiting::wait_until,
 };
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{binary, finish};
+
+const GUIDE: &str = include_str!("../../../docs/using-locks.md");
 
 /// Runs `fencepost hold jobs OPTIONS -- sh -c SCRIPT` and returns the exit code and the output.
 fn hold(node: &FakeNode, options: &[&str], script: &str) -> (Option<i32>, String) {
@@ -163,6 +167,49 @@ async fn a_silent_refusal_still_names_a_resource_that_stays_locked() {
     );
     assert_eq!(code, Some(0), "{printed}");
     assert!(printed.contains("jobs may stay locked"), "{printed}");
+}
+
+/// Runs the guide's command that ends with `ending` twice, as two machines or a scheduler's retry would. `job` is the script
+/// of `run-report`, with the number of its attempt in `$attempt`. Returns both exit codes, and the number of attempts.
+async fn run_recipe_twice(ending: &str, job: &str) -> ([i32; 2], usize) {
+    let mut cluster = Cluster::new(1).await;
+    cluster.start_and_wait().await;
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name, text| std::fs::write(directory.path().join(name), text).unwrap();
+    let retry = markdown::blocks_in(GUIDE, "sh retry.sh")[0];
+    write("retry.sh", format!("sleep() {{ :; }}\n{retry}"));
+    let count = "echo >>attempts; attempt=$(wc -l <attempts)";
+    write("job", format!("#!/bin/sh\n{count}\n{job}"));
+    let is_recipe = |line: &&str| line.contains("--at-least") && line.ends_with(ending);
+    let recipe = GUIDE.lines().find(is_recipe).unwrap();
+    // A file that this process has written can still be open in another test's child, and then cannot be run.
+    let script = format!("install job run-report\n{recipe}");
+    let mut codes = [0; 2];
+    for code in &mut codes {
+        let run = finish(crate::shell(&cluster, &script).current_dir(&directory)).await;
+        *code = run.code.unwrap();
+    }
+    let attempts = std::fs::read_to_string(directory.path().join("attempts"));
+    (codes, attempts.unwrap().lines().count())
+}
+
+const FAILS_ONCE: &str = "[ $attempt != 1 ] || exit 7";
+
+#[tokio::test]
+async fn the_guide_retries_a_failed_job_inside_the_hold() {
+    let ending = "-- sh retry.sh ./run-report";
+    assert_eq!(run_recipe_twice(ending, FAILS_ONCE).await, ([0, 0], 2));
+    assert_eq!(run_recipe_twice(ending, "exit 7").await, ([7, 0], 3));
+    let is_stopped = "kill $PPID; exit 7";
+    assert_eq!(run_recipe_twice(ending, is_stopped).await, ([1, 0], 1));
+}
+
+#[tokio::test]
+async fn a_retry_outside_the_hold_is_skipped_so_the_service_has_none() {
+    let result = run_recipe_twice("-- ./run-report", FAILS_ONCE).await;
+    assert_eq!(result, ([7, 0], 1));
+    let service = include_str!("../../../deploy/nightly-report.service");
+    assert!(service.lines().any(|line| line == "Restart=no"));
 }
 
 /// A process of another user, as below `sudo`. `hold` may not signal it.
