@@ -198,7 +198,7 @@ components:
   requestBodies:
     HeldLease:
       required: true
-      description: The response of `acquire`, `renew` or `resume`, unchanged.
+      description: The response of `acquire`, `renew` or `resume`, to which you may add `cluster_id`.
       content:
         application/json:
           schema: { $ref: "#/components/schemas/LeaseRequest" }
@@ -216,7 +216,9 @@ components:
         application/json:
           schema: { $ref: "#/components/schemas/LeaseRefusal" }
     Invalid:
-      description: "`INVALID_FIELD`, or `REQUEST_ID_REUSED` with another `ttl_ms` or `wait_ms` of `acquire`, or in another call. Do not retry."
+      description: |
+        `INVALID_FIELD`, also for the `cluster_id` of another cluster. Or `REQUEST_ID_REUSED` with another `ttl_ms` or `wait_ms`
+        of `acquire`, or in another call. Do not retry.
       content:
         application/json:
           schema: { $ref: "#/components/schemas/Failure" }
@@ -316,6 +318,13 @@ components:
             one grant, so send it again only in a retry. The cluster remembers it while it waits or holds the lock, and for
             131,072 later ids.
           pattern: &uuid "^([0-9a-fA-F]{32}|[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12})$"
+        cluster_id: &clusterId
+          type: [string, "null"]
+          description: |
+            The id of your cluster, from `fencepost status`. The node checks it before the call has any effect. A node of another
+            cluster answers with status 400, and one that belongs to no cluster yet with 503 and `NO_LEADER`. Nodes older than
+            0.1.9 refuse this field with status 400, even if it is `null`. Never retry without it.
+          pattern: "^[0-9a-fA-F]{32}$"
     LeaseRequest:
       type: object
       additionalProperties: false
@@ -336,6 +345,7 @@ components:
           description: Ignored, so that a lease is a valid request.
           minimum: 0
           maximum: 9223372036854775807
+        cluster_id: *clusterId
     ResumeRequest:
       type: object
       additionalProperties: false
@@ -353,6 +363,7 @@ components:
             A UUID or 32 hexadecimal digits that the process that resumes has drawn at random. Without it, a retry may be refused.
             Never use the id of the task: all processes that send the same id share one grant.
           pattern: *uuid
+        cluster_id: *clusterId
     AdmitRequest:
       type: object
       additionalProperties: false
@@ -369,12 +380,14 @@ components:
           type: [string, "null"]
           description: Ignored, so that a lease is a valid request.
         valid_ms: *ignoredValidity
+        cluster_id: *clusterId
     InspectRequest:
       type: object
       additionalProperties: false
       required: [resource]
       properties:
         resource: { $ref: "#/components/schemas/Resource" }
+        cluster_id: *clusterId
 
     # Responses. Later releases may add fields.
     Lease:

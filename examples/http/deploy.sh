@@ -6,16 +6,18 @@
 # ./deploy has ended.
 #
 # In production, set `url` to a load balancer, and give curl its credentials: see docs/locks-over-http.md.
+# If FENCEPOST_CLUSTER_ID is set, each call sends it. The script fails at a node of another cluster, or one older than 0.1.9.
 
 url=http://127.0.0.1:7100
 
 # call NAME JSON TIMEOUT_SECONDS CHECK: retries until a response passes the check, and prints it.
 call() (
-    request=$2 deadline=$(($(date +%s) + $3 + 30)) id=''
+    request=$(printf %s "$2" | jq --arg pin "${FENCEPOST_CLUSTER_ID:-}" 'if $pin == "" then . else .cluster_id = $pin end') || exit
+    deadline=$(($(date +%s) + $3 + 30)) id=''
     while [ "$(date +%s)" -lt "$deadline" ]; do
         if [ "$1" = acquire ] && [ -z "$id" ]; then
             id=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
-            request=$(printf %s "$2" | jq --arg id "$id" '.request_id = $id') || exit
+            request=$(printf %s "$request" | jq --arg id "$id" '.request_id = $id') || exit
         fi
         output=$(curl -sS --connect-timeout 5 --max-time "$3" --write-out '%{http_code}' --json "$request" "$url/v1/$1") || output=000
         response=${output%???} status=${output#"${output%???}"}

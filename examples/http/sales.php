@@ -8,6 +8,8 @@
 // A frozen node never answers, so each attempt has a timeout: its wait plus 5 s. The next node gets the same request id at once.
 // If the request has lost its position (`detached`) or its grant (`expired`) meanwhile, it starts again with a new id.
 //
+// If FENCEPOST_CLUSTER_ID is set, each call sends it. The job fails at a node of another cluster, or one older than 0.1.9.
+//
 // PHP runs no `finally` after SIGTERM, so the lock then stays for its TTL.
 
 function is_confirmed(string $name, array $request, array $response): bool
@@ -33,6 +35,9 @@ function call(string $name, array $request): array
     }
     if (($file || $tls || stripos($endpoints, 'https://') !== false) && !isset($tls['cafile'])) {
         throw new RuntimeException('FENCEPOST_CA is needed for TLS');
+    }
+    if (($pin = (string) getenv('FENCEPOST_CLUSTER_ID')) !== '') {
+        $request['cluster_id'] = $pin;
     }
     $wait = ($request['wait_ms'] ?? 0) / 1000;
     $http = ['method' => 'POST', 'header' => $headers, 'timeout' => $wait + 5, 'ignore_errors' => true, 'follow_location' => false];

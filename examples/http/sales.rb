@@ -6,6 +6,8 @@
 #
 # A frozen node never answers, so each attempt has a timeout: its wait plus 5 s. The next node gets the same request id at once.
 # If the request has lost its position (`detached`) or its grant (`expired`) meanwhile, it starts again with a new id.
+#
+# If FENCEPOST_CLUSTER_ID is set, each call sends it. The job fails at a node of another cluster, or one older than 0.1.9.
 
 require "json"
 require "net/http"
@@ -13,7 +15,7 @@ require "openssl"
 require "securerandom"
 require "sqlite3"
 
-ENDPOINTS, CA, CERT, KEY, TOKEN_FILE = %w[ENDPOINTS CA CERT KEY ACCESS_TOKEN_FILE].map do |name|
+ENDPOINTS, CLUSTER_ID, CA, CERT, KEY, TOKEN_FILE = %w[ENDPOINTS CLUSTER_ID CA CERT KEY ACCESS_TOKEN_FILE].map do |name|
   ENV["FENCEPOST_#{name}"] unless ENV["FENCEPOST_#{name}"] == ""
 end
 abort "FENCEPOST_CA is needed for TLS" if (TOKEN_FILE || CERT || ENDPOINTS =~ %r{https://}i) && !CA
@@ -36,6 +38,7 @@ end
 
 # Returns the response if a node confirms the call, and raises otherwise.
 def call(name, request)
+  request = request.merge(cluster_id: CLUSTER_ID) if CLUSTER_ID
   wait = request.fetch(:wait_ms, 0) / 1000.0
   deadline = Process.clock_gettime(Process::CLOCK_MONOTONIC) + wait + 30
   id = problem = nil

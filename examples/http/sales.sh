@@ -7,6 +7,8 @@
 #
 # A frozen node never answers, so each attempt has a timeout: its wait plus 5 s. The next node gets the same request id at once.
 # If the request has lost its position (`detached`) or its grant (`expired`) meanwhile, it starts again with a new id.
+#
+# If FENCEPOST_CLUSTER_ID is set, each call sends it. The job fails at a node of another cluster, or one older than 0.1.9.
 
 set -euo pipefail
 endpoints=${FENCEPOST_ENDPOINTS:-127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102}
@@ -26,11 +28,12 @@ is_confirmed() {
 
 # call NAME JSON [WAIT_SECONDS]: sets $response, and fails unless a node confirms the call.
 call() {
-    local request=$2 timeout=$((${3:-0} + 5)) deadline=$((SECONDS + ${3:-0} + 30)) attempts=0 id='' output
+    local timeout=$((${3:-0} + 5)) deadline=$((SECONDS + ${3:-0} + 30)) attempts=0 id='' request output
+    request=$(jq --arg pin "${FENCEPOST_CLUSTER_ID:-}" 'if $pin == "" then . else .cluster_id = $pin end' <<<"$2")
     while ((SECONDS < deadline)); do
         if [[ $1 == acquire && ! $id ]]; then
             id=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
-            request=$(jq --arg id "$id" '.request_id = $id' <<<"$2")
+            request=$(jq --arg id "$id" '.request_id = $id' <<<"$request")
         fi
         output=$(curl -sS --connect-timeout 5 --max-time "$timeout" --write-out '%{http_code}' --json "$request" \
             ${FENCEPOST_CA:+--cacert "$FENCEPOST_CA"} ${FENCEPOST_CERT:+--cert "$FENCEPOST_CERT" --key "$FENCEPOST_KEY"} \

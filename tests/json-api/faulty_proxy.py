@@ -1,10 +1,13 @@
-"""`faulty_proxy.py PORT NODE_PORT FAULT` forwards requests to a node, and prints their ids and the node's responses.
+"""`faulty_proxy.py PORT NODE_PORT FAULT` forwards requests to a node, and prints their ids, their pins and the node's responses.
 
 The faults:
+  none          only forwards
   cut           returns only half of each response's body
   cut-once      does so for the first response
   wrong         answers with each of WRONG_RESPONSES before it forwards a call
   lose-release  answers each release with status 502, after it has forwarded it
+  old           refuses the field `cluster_id` as a node before 0.1.9 does
+  old-CALL      does so only in this call, as if it reached such a node during an upgrade
 """
 
 import json
@@ -15,6 +18,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 PORT, NODE_PORT, FAULT = sys.argv[1:]
 BAD_GATEWAY = (502, b"<html>Bad Gateway</html>")
+UNKNOWN_FIELD = {"reason": "INVALID_FIELD", "message": "is not a field of this call", "effect": "none", "field": "cluster_id"}
 WRONG_RESPONSES = [
     (200, b""),
     (200, b"<html>It works</html>"),
@@ -31,12 +35,16 @@ calls_by_path: Counter[str] = Counter()
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         request = self.rfile.read(int(self.headers["Content-Length"]))
-        print("id", json.loads(request).get("request_id"), flush=True)
+        fields = json.loads(request)
+        print("id", fields.get("request_id"), flush=True)
+        print("pin", fields.get("cluster_id"), flush=True)
         is_cut = FAULT == "cut" or (FAULT == "cut-once" and not calls_by_path)
         attempt = calls_by_path[self.path] % (len(WRONG_RESPONSES) + 1)
         calls_by_path[self.path] += 1
         if FAULT == "wrong" and attempt < len(WRONG_RESPONSES):
             status, body = WRONG_RESPONSES[attempt]
+        elif FAULT in ("old", self.path.replace("/v1/", "old-")) and "cluster_id" in fields:
+            status, body = 400, json.dumps(UNKNOWN_FIELD).encode()
         else:
             status, body = self.forward(request)
         if FAULT == "lose-release" and self.path == "/v1/release":

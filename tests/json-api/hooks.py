@@ -3,12 +3,14 @@
 Invalid requests must follow them too. Otherwise the node would refuse them for another reason than the one under test.
 """
 
+import os
 import re
 from secrets import token_hex
 
 import schemathesis
 
 TOKEN_MAX = 2**63 - 1
+CLUSTER_ID = os.environ["CLUSTER_ID"]
 
 
 @schemathesis.hook
@@ -23,6 +25,8 @@ def before_call(context, case, kwargs):
     issuer = body.get("issuer")
     if case.path != "/v1/admit" and isinstance(issuer, str) and (is_valid or re.fullmatch("[0-9A-Za-z]{1,80}", issuer)):
         body["issuer"] = "dev"
+    if isinstance(cluster_id := body.get("cluster_id"), str) and re.fullmatch("[0-9a-fA-F]{32}", cluster_id):
+        body["cluster_id"] = CLUSTER_ID if cluster_id.islower() else CLUSTER_ID.upper()
     # At a new resource, a scenario always gets its lease, and no request waits. The wait itself stays, to test its limits.
     starts_scenario = case.path == "/v1/acquire" and case.meta.phase.name.value == "stateful"
     if is_valid and (starts_scenario or (body.get("wait_ms") or 0) > 20):

@@ -11,7 +11,7 @@ write_examples() {
     for name in "${blocks[@]}"; do write_block "$page" "$name"; done
 }
 
-# copy_short_examples DIRECTORY URL [CURL OPTION...]: adapts the scripts that read no variables, as their user would.
+# copy_short_examples DIRECTORY URL [CURL OPTION...]: adapts the scripts that have a fixed address, as their user would.
 copy_short_examples() {
     local name
     mkdir -p "$1"

@@ -17,6 +17,11 @@ kill_node() {
     wait "${node_pids[$1]}" 2>/dev/null || true
 }
 
+# cluster_id ENDPOINT [OPTION...]
+cluster_id() {
+    fencepost status --output json --endpoints "$@" | jq -er .cluster_id
+}
+
 # stop_process PID
 stop_process() {
     kill "$1"

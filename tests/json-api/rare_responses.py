@@ -1,5 +1,6 @@
 """`rare_responses.py FILE` causes each outcome and each status, and checks the responses against the file."""
 
+import os
 import sys
 from pathlib import Path
 from uuid import uuid4
@@ -8,6 +9,7 @@ import schemathesis
 from schemathesis.specs.openapi import checks
 
 SECURED, WITHOUT_QUORUM = "https://localhost:7100", "http://127.0.0.1:7101"
+PIN, OTHER_PIN = {"cluster_id": os.environ["CLUSTER_ID"]}, {"cluster_id": "1" * 32}
 CHECKS = [
     checks.status_code_conformance,
     checks.content_type_conformance,
@@ -44,7 +46,7 @@ expect(409, "ended", "acquire", request)
 expect(409, "ended", "renew", lease)
 expect(409, "unknown", "release", lease | {"token": "1"})
 ticket = expect(200, None, "acquire", {"resource": "b"})
-expect(200, None, "resume", ticket)
+assert "cluster_id" not in expect(200, None, "resume", ticket | PIN)
 expect(409, "ended", "resume", ticket)
 expect(429, "LIMIT", "acquire", {"resource": "limited/a"}, caller="limited")
 expect(503, "NO_LEADER", "acquire", request, caller=None, url=WITHOUT_QUORUM)
@@ -52,4 +54,7 @@ with_lease = dict.fromkeys(["renew", "release", "resume", "admit"], lease)
 for name, body in (with_lease | {"acquire": request, "inspect": {"resource": "a"}}).items():
     expect(401, "UNAUTHENTICATED", name, body, caller=None)
     expect(403, "PERMISSION_DENIED", name, body, caller="limited")
+    refusal = expect(400, "INVALID_FIELD", name, body | OTHER_PIN)
+    assert (refusal["field"], refusal["effect"]) == ("cluster_id", "none"), refusal
+    assert expect(503, "NO_LEADER", name, body | PIN, caller=None, url=WITHOUT_QUORUM)["effect"] == "none"
     expect(431, None, name, body, headers={"Padding": "x" * 9_000})

@@ -69,6 +69,8 @@ TABLE = [
     Row("broken JSON", (400, "JSON object"), body='{"resource": '),
     Row("a missing field", (400, "is required"), body="{}"),
     Row("an unknown field", (400, "is not a field"), "/v1/acquire", '{"resource": "a", "ttl": 5}'),
+    Row("no cluster id", INSPECTED, body='{"resource": "free", "cluster_id": null}'),
+    Row("an empty cluster id", (400, '"field":"cluster_id"'), body='{"resource": "free", "cluster_id": ""}'),
     # Methods and paths.
     *(Row(method, (405, "must be POST"), method=method, body="") for method in ["GET", "OPTIONS", "DELETE"]),
     Row("PUT", (405, "must be POST"), method="PUT"),
