@@ -39,6 +39,7 @@ pub use files::{TlsError, TlsFiles};
 pub use node::{NodeTls, Port};
 pub use port::{Caller, PortTls, ServerStream};
 
+#[allow(deprecated, reason = "ring needs no CMake: see ADR 14")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

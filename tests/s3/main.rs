@@ -125,6 +125,7 @@ async fn is_ready(address: SocketAddr) -> std::io::Result<bool> {
 /// With an endpoint and credentials, the client contacts no other address. It retries while the server starts.
 fn connect(address: SocketAddr) -> AmazonS3 {
     // Another test may have installed it.
+    #[allow(deprecated, reason = "ring needs no CMake: see ADR 14")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     // A reused connection is sometimes reset by MinIO, and the client does not repeat a conditional put then.
     let store = AmazonS3Builder::new()

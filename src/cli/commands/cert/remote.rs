@@ -30,7 +30,7 @@ pub(super) fn read_certificates(address: &str) -> Result<Vec<CertificateDer<'sta
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
     let recorder = Arc::new(Recorder {
-        provider: rustls::crypto::ring::default_provider(),
+        provider: super::provider(),
         received: Mutex::default(),
     });
     let provider = Arc::new(recorder.provider.clone());

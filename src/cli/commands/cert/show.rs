@@ -7,10 +7,7 @@ use std::{
 };
 
 use fencepost_tls::{causes::describe, keys};
-use rustls::{
-    crypto::ring::default_provider,
-    pki_types::{CertificateDer, TrustAnchor, UnixTime},
-};
+use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use time::OffsetDateTime;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::certificate::X509Certificate;
@@ -337,7 +334,7 @@ fn verify(
         .map(anchor_from_trusted_cert);
     let anchors: Vec<TrustAnchor<'_>> = anchors.filter_map(Result::ok).collect();
     let verified = certificate.verify_for_usage(
-        default_provider().signature_verification_algorithms.all,
+        super::provider().signature_verification_algorithms.all,
         &anchors,
         &chain[1..],
         at,
