@@ -14,6 +14,7 @@ use super::{
     body::ResponseBody,
     connection::drive,
     open_connections::ConnectionUsage,
+    resets::CountResets,
     stream::{self, StreamUsage},
 };
 
@@ -67,10 +68,11 @@ pub(super) async fn serve<F>(
 {
     let close = Arc::new(Notify::new());
     let streams = StreamExecutor {
-        budget,
+        budget: budget.clone(),
         connection: connection.usage(),
         close: Arc::clone(&close),
     };
+    let connection = CountResets::new(connection, budget, settings.streams_max);
     let service = service_fn(answer);
     let connection = settings
         .builder(streams)

@@ -13,7 +13,7 @@
 //!
 //! HTTP/2 clients ([`serve`]) can make a node hold requests that never finish and responses that are never
 //! read. Every stream counts the bytes that it holds against a [`Budget`], and ends if it makes no
-//! progress.
+//! progress. A stream that the node has reset still takes memory, which counts too ([`resets`]).
 //!
 //! Clients can also send more than the node has CPU time for. The client port then rations its reads ([`backpressure`]).
 //!
@@ -31,6 +31,7 @@ mod http2;
 mod json;
 mod keep_alive;
 mod open_connections;
+mod resets;
 mod router;
 mod server;
 mod socket;

@@ -183,3 +183,56 @@ async fn a_caller_that_holds_much_is_refused_and_one_that_holds_little_is_served
     let mut answer = call.response.await.unwrap().into_body();
     assert!(answer.data().await.unwrap().is_ok());
 }
+
+/// Calls an unknown method without finishing the request, so that the node resets the stream.
+async fn refused_call(connection: &mut Connection) -> Result<(), h2::Error> {
+    let mut call = connection.call("/unknown.Service/Call").await?;
+    (&mut call.response).await?;
+    // A reset by the caller would make the node forget the stream.
+    std::future::poll_fn(|context| call.request.poll_reset(context))
+        .await
+        .map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn remembered_resets_count_against_the_memory_of_a_port() {
+    // With 100 streams, HTTP/2 remembers up to 200 resets.
+    for (shared_bytes, stays_open) in [(1 << 20, true), (16 << 10, false)] {
+        let (address, _serving) = port(BudgetLimits {
+            shared_bytes,
+            connection_bytes: 32 << 10,
+            stall_timeout: TIMEOUT,
+            stall_timeout_when_low: TIMEOUT,
+        })
+        .await;
+        let mut connection = Connection::open(address, WINDOW).await.unwrap();
+        let mut answered = 0;
+        while answered < 1_000 && refused_call(&mut connection).await.is_ok() {
+            answered += 1;
+        }
+        assert!(answered >= 50, "{answered}");
+        assert_eq!(answered == 1_000, stays_open, "{answered}");
+    }
+}
+
+/// Some load balancers end each request like this.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_frame_after_each_message_does_not_end_a_connection() {
+    let (address, _serving) = port(BudgetLimits {
+        stall_timeout: TIMEOUT,
+        ..short_timeouts()
+    })
+    .await;
+    let mut connection = Connection::open(address, WINDOW).await.unwrap();
+    for _ in 0..150 {
+        let mut call = connection.call(CHECK).await.unwrap();
+        call.request.send_data(health_request(), false).unwrap();
+        for is_last in [false, true] {
+            call.request
+                .send_data(bytes::Bytes::new(), is_last)
+                .unwrap();
+        }
+        let mut answer = call.response.await.unwrap().into_body();
+        answer.data().await.unwrap().unwrap();
+    }
+}
