@@ -16,7 +16,7 @@ mod variables;
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf, time::Duration};
 
-use fencepost_core::{resource::IssuerName, secrets};
+use fencepost_core::{resource::IssuerName, secrets, switch};
 use fencepost_tls::{NodeTls, TlsFiles};
 
 use crate::{access::AccessRules, telemetry::LogFormat};
@@ -194,6 +194,7 @@ impl Config {
         {
             warnings.push("tls-peer-name has no effect without tls-cert".to_owned());
         }
+        warnings.extend(self.audit_log_warning());
         // A pipe can be read only once.
         if let Some(path) = self.access_file.as_ref().filter(|path| path.is_file())
             && let Ok(rules) = AccessRules::read(path)
@@ -202,5 +203,19 @@ impl Config {
             warnings.extend(rules.warnings.iter().map(in_file));
         }
         warnings
+    }
+
+    /// Notices a value such as `false`, which turns the log on. Includes the words that other programs accept for a switch.
+    pub(crate) fn audit_log_warning(&self) -> Option<String> {
+        let path = self.audit_log.as_ref()?.to_str()?;
+        let word = path.trim().to_ascii_lowercase();
+        let is_switch = switch::parse(&word).is_some()
+            || ["on", "off", "yes", "no", "none"].contains(&word.as_str());
+        is_switch.then(|| {
+            format!(
+                "audit-log is a path, so the node writes an audit log to the file `{path}`; \
+                 remove the setting to turn the log off, or name another file"
+            )
+        })
     }
 }

@@ -2,7 +2,10 @@
 
 use fencepost_core::secrets::hide_certain;
 
-use super::{Config, settings::SETTINGS};
+use super::{
+    Config,
+    settings::{SETTINGS, Setting, SettingKind},
+};
 
 /// Formats one line per setting, in the order of the help: key, value, source.
 pub fn report(config: &Config) -> String {
@@ -11,7 +14,7 @@ pub fn report(config: &Config) -> String {
         .map(|setting| match config.raw_values.get(setting.name) {
             Some(raw) => (
                 setting.key(),
-                quoted(&hide_certain(&raw.text)),
+                quoted(setting, &hide_certain(&raw.text)),
                 raw.source.to_string(),
             ),
             None => (
@@ -36,8 +39,13 @@ pub fn report(config: &Config) -> String {
 }
 
 /// Quotes the text as a TOML value, so that the report can be used as a configuration file.
-fn quoted(text: &str) -> String {
-    if text == "true" || text == "false" || text.parse::<u64>().is_ok() {
+fn quoted(setting: &Setting, text: &str) -> String {
+    let is_bare = match (setting.kind, setting.placeholder) {
+        (SettingKind::Switch, _) => text == "true" || text == "false",
+        (_, "FILE" | "DIR") => false,
+        _ => text.parse::<u64>().is_ok(),
+    };
+    if is_bare {
         text.to_owned()
     } else {
         toml::Value::String(text.to_owned()).to_string()

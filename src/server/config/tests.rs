@@ -446,6 +446,21 @@ fn a_setting_without_effect_causes_a_warning() {
 }
 
 #[test]
+fn an_audit_log_that_looks_like_a_switch_is_a_file_with_a_warning() {
+    let config = |path| Config::from_sources(&with_flag("audit-log", path)).unwrap();
+    for path in ["false", "False", "0", "off", "true"] {
+        let config = config(path);
+        assert_eq!(config.audit_log, Some(path.into()));
+        let warning = config.warnings().concat();
+        assert!(warning.contains(&format!("the file `{path}`")), "{warning}");
+        let report = report(&config);
+        let line = report.lines().find(|line| line.starts_with("audit_log"));
+        assert!(line.unwrap().contains(&format!("= \"{path}\"")), "{report}");
+    }
+    assert!(config("./false").warnings().is_empty());
+}
+
+#[test]
 fn age_prefixes_are_a_text_with_commas_or_an_array() {
     for sources in [
         with_flag("age-prefixes", "jobs/, leaders/,jobs/,"),

@@ -7,8 +7,9 @@ use super::{
 };
 
 /// The variables that clients read, and those that `fencepost hold` sets, without the prefix.
-const OF_CLIENTS: [&str; 15] = [
+const OF_CLIENTS: [&str; 16] = [
     "ACCESS_TOKEN_FILE",
+    "ALL_LEASES",
     "CA",
     "CERT",
     "CLUSTER_ID",

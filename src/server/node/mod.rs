@@ -536,6 +536,9 @@ fn open_audit_log(
     let Some(path) = &config.audit_log else {
         return Ok(None);
     };
+    if let Some(warning) = config.audit_log_warning() {
+        tracing::warn!("{warning}");
+    }
     let (store, metrics) = (Arc::clone(store), Arc::clone(metrics));
     let log = AuditLog::open(path, config.issuer.clone(), store, metrics);
     let log = log.map_err(|source| NodeError::Audit {
