@@ -178,6 +178,7 @@ async fn a_listing_comes_in_pages_by_prefix() {
             prefix: "jobs/".to_owned(),
             page_size: 3,
             page_token,
+            after_token: 0,
         };
         let page = issuer.list(request).await.unwrap().into_inner();
         assert!(page.grants.len() <= 3);
@@ -296,4 +297,39 @@ async fn status_reports_the_view_of_the_node() {
     // Every call is counted.
     let counted = "fencepost_calls_total{method=\"Status\"} 1";
     crate::metrics::wait_for_metric(&nodes, 0, counted).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_after_a_token_is_the_same_read_and_refuses_an_invalid_token() {
+    let nodes = Nodes::start(1).await;
+    let mut issuer = nodes.issuer(0);
+    let token = expect_token(&mut issuer, acquire("r", "a", TTL)).await;
+    let requests = |after_token| {
+        let list = v1::ListRequest {
+            after_token,
+            ..Default::default()
+        };
+        (
+            v1::InspectRequest {
+                after_token,
+                ..inspect("r")
+            },
+            list,
+        )
+    };
+    for (inspect, list) in [token, token + 1, 1].map(requests) {
+        let found = issuer.inspect(inspect).await.unwrap().into_inner();
+        assert_eq!(value(found.grant.unwrap().token.as_ref()), token);
+        let page = issuer.list(list).await.unwrap().into_inner();
+        assert_eq!(page.grants.len(), 1);
+    }
+    let (inspect, list) = requests(u64::MAX);
+    assert_invalid(
+        &error_info(&issuer.inspect(inspect).await.unwrap_err()),
+        "after_token",
+    );
+    assert_invalid(
+        &error_info(&issuer.list(list).await.unwrap_err()),
+        "after_token",
+    );
 }

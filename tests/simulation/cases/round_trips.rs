@@ -65,6 +65,33 @@ fn eight_hot_locks_pass_on_in_one_commit_or_with_a_claim_in_two() {
 }
 
 #[test]
+fn a_free_shared_lock_takes_one_commit_on_either_side() {
+    check(instant, |mut script| async move {
+        let [_, followers @ ..] = script.start().await;
+        let (client, name) = (script.clients.library(), "catalog".parse().unwrap());
+        client.inspect(&name).await.unwrap();
+        let delays = followers.map(|host| Delayed(host, ROUND_TRIP));
+        let _far = script.control.impose(delays);
+        // A release shows what a commit takes.
+        let [mut holds, mut releases] = [Duration::ZERO; 2];
+        for _ in 0..10 {
+            let start = Instant::now();
+            let shared = client.hold_shared(&name).await.unwrap();
+            let shared_at = Instant::now();
+            shared.release().await.unwrap();
+            let free_at = Instant::now();
+            let exclusive = client.hold_exclusive(&name).await.unwrap();
+            let exclusive_at = Instant::now();
+            exclusive.release().await.unwrap();
+            holds += (shared_at - start) + (exclusive_at - free_at);
+            releases += (free_at - shared_at) + exclusive_at.elapsed();
+        }
+        let commits = holds.div_duration_f64(releases);
+        assert!(commits < 1.3, "{commits}");
+    });
+}
+
+#[test]
 fn ordinary_renewals_still_wait_for_the_previous_batch() {
     check(instant, |mut script| async move {
         let [leader, followers @ ..] = script.start().await;

@@ -135,6 +135,15 @@ impl Request {
             _ => "",
         }
     }
+
+    /// The grant that a read must be as new as. 0 for none.
+    pub fn after_token(&self) -> u64 {
+        match self {
+            Self::Inspect(request) => request.after_token,
+            Self::List(request) => request.after_token,
+            _ => 0,
+        }
+    }
 }
 
 /// The request id in the applied log: 128 bits of a hash over resource, holder and id.

@@ -4,11 +4,11 @@ use std::{net::SocketAddr, time::Duration};
 
 use fencepost_proto::v1::{
     AcquireRequest, AcquireResponse, AdmitRequest, AdmitResponse, InspectRequest, InspectResponse,
-    ReleaseRequest, ReleaseResponse, RenewItem, RenewRequest, RenewResponse, ResumeRequest,
-    ResumeResponse, RevokeRequest, RevokeResponse, StatusRequest, StatusResponse,
-    TransferLeaderRequest, WatchRequest, WatchResponse, WithdrawRequest, WithdrawResponse,
-    cluster_client::ClusterClient, guard_client::GuardClient, issuer_client::IssuerClient,
-    tickets_client::TicketsClient,
+    ListRequest, ListResponse, ReleaseRequest, ReleaseResponse, RenewItem, RenewRequest,
+    RenewResponse, ResumeRequest, ResumeResponse, RevokeRequest, RevokeResponse, StatusRequest,
+    StatusResponse, TransferLeaderRequest, WatchRequest, WatchResponse, WithdrawRequest,
+    WithdrawResponse, cluster_client::ClusterClient, guard_client::GuardClient,
+    issuer_client::IssuerClient, tickets_client::TicketsClient,
 };
 use fencepost_tls::ClientTls;
 use tonic::{
@@ -150,8 +150,17 @@ impl NodeClient {
     }
 
     pub async fn inspect(&self, resource: &str) -> Result<InspectResponse, Status> {
+        self.inspect_after(resource, 0).await
+    }
+
+    pub async fn inspect_after(
+        &self,
+        resource: &str,
+        after_token: u64,
+    ) -> Result<InspectResponse, Status> {
         let message = InspectRequest {
             resource: resource.into(),
+            after_token,
             ..InspectRequest::default()
         };
         self.call(message, async |request| {
@@ -160,11 +169,22 @@ impl NodeClient {
         .await
     }
 
+    pub async fn list_after(&self, prefix: &str, after_token: u64) -> Result<ListResponse, Status> {
+        let message = ListRequest {
+            prefix: prefix.into(),
+            after_token,
+            ..ListRequest::default()
+        };
+        self.call(message, async |request| self.issuer().list(request).await)
+            .await
+    }
+
     /// The position of a holder in the queue (0 if it does not wait), and the length of the queue.
     pub async fn queue_position(&self, resource: &str, holder: &str) -> Result<(u32, u32), Status> {
         let message = InspectRequest {
             resource: resource.into(),
             holder: holder.into(),
+            after_token: 0,
         };
         let response = self
             .call(message, async |request| {

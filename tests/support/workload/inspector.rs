@@ -28,6 +28,8 @@ pub struct Inspector {
     cursor: Option<v1::Cursor>,
     /// The leader's wall clock in a recent response.
     now_ms: u64,
+    /// A token that a recent response showed as live. It stays live at a deposed leader.
+    seen_token: u64,
 }
 
 impl Inspector {
@@ -38,6 +40,7 @@ impl Inspector {
             timeout,
             cursor: None,
             now_ms: 0,
+            seen_token: 0,
         }
     }
 
@@ -80,16 +83,8 @@ impl Inspector {
         );
         let page_token = String::new();
         match rng.below(21) {
-            0..3 => {
-                let holder = (*rng.pick(&HOLDERS)).into();
-                v1::InspectRequest { resource, holder }.into()
-            }
-            3..6 => v1::ListRequest {
-                prefix,
-                page_size,
-                page_token,
-            }
-            .into(),
+            0..3 => self.inspect(resource, state),
+            3..6 => self.list(prefix, page_size, state),
             6..8 => v1::ListLocksRequest {
                 prefix,
                 page_size,
@@ -141,6 +136,35 @@ impl Inspector {
         }
     }
 
+    fn inspect(&mut self, resource: String, state: &RunState) -> Request {
+        Request::Inspect(v1::InspectRequest {
+            resource,
+            holder: (*self.rng.pick(&HOLDERS)).into(),
+            after_token: self.after_token(state),
+        })
+    }
+
+    fn list(&mut self, prefix: String, page_size: u32, state: &RunState) -> Request {
+        Request::List(v1::ListRequest {
+            prefix,
+            page_size,
+            page_token: String::new(),
+            after_token: self.after_token(state),
+        })
+    }
+
+    /// The tokens of the holders come from any node, so a deposed leader lacks the newest.
+    fn after_token(&mut self, state: &RunState) -> u64 {
+        match self.rng.below(4) {
+            0 => self.seen_token,
+            1 => state
+                .tokens
+                .pick(&mut self.rng)
+                .map_or(0, |(_, token)| token),
+            _ => 0,
+        }
+    }
+
     /// From now, from the last response, from an earlier entry, or from a cursor that this cluster has not returned.
     fn watch(&mut self, what: What) -> Request {
         let mut after = self.cursor.clone().filter(|_| self.rng.percent(50));
@@ -169,6 +193,11 @@ impl Inspector {
         }
         if let Response::Describe(page) = response {
             self.now_ms = page.now_unix_ms;
+        }
+        if let Response::List(page) = response {
+            let tokens = page.grants.iter().filter_map(|grant| grant.token);
+            let newest = tokens.map(|token| token.value).max();
+            self.seen_token = newest.unwrap_or(self.seen_token);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fencepost_core::resource::IssuerName;
+use fencepost_core::{resource::IssuerName, token::TokenValue};
 use fencepost_issuer::Replica;
 use fencepost_proto::{
     failure::{Failure, Reason},
@@ -145,6 +145,29 @@ impl NodeView {
         let look = |replica: &Replica| (replica.machine().applied().index, look(replica, now));
         let (applied, found) = self.read_applied(look).unwrap_or_default();
         Ok((self.header(applied), found))
+    }
+
+    /// Reads a state that is at least as new as the grant with the token `after`, but may be stale. Without a token, or
+    /// if it is not live here, this is [`read_current`](Self::read_current).
+    ///
+    /// Only committed entries are applied, and in order. So a state with this grant has all lower tokens as live or
+    /// ended, even at a deposed leader. The check and `look` must see the same state, and an index would not do in
+    /// place of the token, because a cluster that was created again repeats indexes.
+    pub(in crate::api) async fn read_after<T: Default>(
+        &self,
+        after: Option<TokenValue>,
+        deadline: Instant,
+        look: impl Fn(&Replica, Instant) -> T,
+    ) -> Result<(v1::ResponseHeader, T), CallError> {
+        let look_if_live = |token, replica: &Replica| {
+            let machine = replica.machine();
+            machine.grant(token)?;
+            Some((machine.applied().index, look(replica, clock::now())))
+        };
+        match after.and_then(|token| self.read_applied(|replica| look_if_live(token, replica))?) {
+            Some((applied, found)) => Ok((self.header(applied), found)),
+            None => self.read_current(deadline, look).await,
+        }
     }
 
     /// Rejects new grants before the disk is full. Renewals and releases continue.

@@ -17,6 +17,7 @@ use fencepost_proto::{failure::Failure, v1};
 pub(in crate::api) struct ValidatedInspect {
     pub(in crate::api) resource: ResourceName,
     pub(in crate::api) holder: Option<Holder>,
+    pub(in crate::api) after_token: Option<TokenValue>,
 }
 
 #[derive(Debug)]
@@ -45,6 +46,7 @@ pub(in crate::api) struct ValidatedList {
     pub(in crate::api) prefix: String,
     pub(in crate::api) page_size: usize,
     pub(in crate::api) after: Option<ResourceName>,
+    pub(in crate::api) after_token: Option<TokenValue>,
 }
 
 /// The leader sets the timestamp.
@@ -117,11 +119,21 @@ pub(in crate::api) fn inspect(request: &v1::InspectRequest) -> Result<ValidatedI
             "" => None,
             name => Some(holder("", name)?),
         },
+        after_token: after_token(request.after_token)?,
     })
 }
 
 pub(in crate::api) fn list(request: &v1::ListRequest) -> Result<ValidatedList, Failure> {
-    list_by_name(&request.prefix, request.page_size, &request.page_token)
+    Ok(ValidatedList {
+        after_token: after_token(request.after_token)?,
+        ..list_by_name(&request.prefix, request.page_size, &request.page_token)?
+    })
+}
+
+fn after_token(value: u64) -> Result<Option<TokenValue>, Failure> {
+    let token = (value != 0).then(|| TokenValue::new(value)).transpose();
+    let limit = || format!("1 to 2^63 - 1, or 0 for none, not {value}");
+    token.map_err(|_| Failure::invalid("after_token", limit()))
 }
 
 pub(in crate::api) fn list_by_name(
@@ -133,6 +145,7 @@ pub(in crate::api) fn list_by_name(
         prefix: prefix(text)?.to_owned(),
         page_size: page_size(size)?,
         after: page_token(token, "prefix", |token| last_name(token, text))?,
+        after_token: None,
     })
 }
 
@@ -474,6 +487,7 @@ mod tests {
             prefix: prefix.to_owned(),
             page_size,
             page_token: page_token.to_owned(),
+            after_token: 0,
         };
         let validated = list(&request("jobs/", 0, "jobs%2F1")).unwrap();
         assert_eq!(validated.page_size, LIST_PAGE_DEFAULT);

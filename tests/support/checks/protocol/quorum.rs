@@ -9,7 +9,7 @@ use crate::checks::CheckResult;
 pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
     let circumstances = &history.circumstances;
     history.check_calls(|call| {
-        linearized_at(call)?;
+        linearized_at(history, call)?;
         // A message arrives in a later step. So the leader, a follower and the leader again each need a whole one.
         if call.closed_at < call.sent_at + 3 * circumstances.resolution {
             return Some(Err(

@@ -11,7 +11,7 @@ use super::{
     CallHistory,
     contact::knows_isolation,
     failure::{DEADLINE_IN_QUEUE, is_recalled},
-    fresh::linearized_at,
+    fresh::{linearized_at, shows_own_grant},
     grace, key, resume_key,
     state::RequestStatus,
 };
@@ -58,6 +58,7 @@ impl CallHistory<'_> {
         for call in self.calls {
             add("calls", &self.call_situations(call));
             add("waiting calls", &self.wait_situations(call));
+            add("reads after a token", &self.after_token_situations(call));
             add("responses", &response_situations(call));
             add("tickets", &self.resume_call_situations(call));
             let raced = self
@@ -81,8 +82,24 @@ impl CallHistory<'_> {
 
     fn spans_terms(&self, call: &Call) -> bool {
         let term = |index| self.line(index).map(|line| line.term);
-        let answered = linearized_at(call).and_then(term);
+        let answered = linearized_at(self, call).and_then(term);
         answered.is_some() && answered != term(self.applied_by(call.sent_at))
+    }
+
+    fn after_token_situations(&self, call: &Call) -> [(&'static str, bool); 3] {
+        let header = call.response().and_then(Response::header);
+        let is_live = shows_own_grant(self, call);
+        let term = |index| self.line(index).map(|line| line.term);
+        let is_deposed =
+            header.is_some_and(|it| term(it.applied_index) < term(self.applied_by(call.sent_at)));
+        [
+            ("the token is live", is_live),
+            (
+                "the token is not live",
+                call.request.after_token() > 0 && header.is_some() && !is_live,
+            ),
+            ("a deposed leader answers", is_live && is_deposed),
+        ]
     }
 
     fn entry_situations(&self, line: &AuditLine) -> [(&'static str, bool); 10] {

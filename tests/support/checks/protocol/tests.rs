@@ -294,6 +294,22 @@ fn a_read_must_not_show_an_old_state() {
 }
 
 #[test]
+fn a_read_may_show_an_old_state_only_after_a_token_that_is_live_there() {
+    let list_after = |after_token| {
+        violated(|run| {
+            run.list(200, 1, vec![live_grant(9_900)]);
+            let request = v1::ListRequest {
+                after_token,
+                ..v1::ListRequest::default()
+            };
+            run.calls.last_mut().unwrap().request = request.into();
+        })
+    };
+    assert_eq!(list_after(TOKEN.value), NONE);
+    assert_eq!(list_after(TOKEN.value + 1), ["FRESH"]);
+}
+
+#[test]
 fn a_failure_must_have_a_cause_and_the_right_effect() {
     let fail = |code, reason, has_no_effect| {
         violated(|run| {

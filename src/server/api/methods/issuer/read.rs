@@ -1,4 +1,4 @@
-//! `Issuer.Inspect` and `Issuer.List`: read the state after a read barrier.
+//! `Issuer.Inspect` and `Issuer.List`: read the state after a read barrier, or after the caller's own grant.
 
 use std::time::Instant;
 
@@ -33,7 +33,11 @@ impl Method for Inspect {
         validated: &ValidatedInspect,
         Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
-        let ValidatedInspect { resource, holder } = validated;
+        let ValidatedInspect {
+            resource,
+            holder,
+            after_token,
+        } = validated;
         let look = |replica: &Replica, now| {
             let machine = replica.machine();
             let place = |holder| machine.position(resource, holder);
@@ -44,7 +48,8 @@ impl Method for Inspect {
                 position: holder.as_ref().and_then(place).unwrap_or_default(),
             }
         };
-        let (header, response) = backend.node.read_current(deadline, look).await?;
+        let read = backend.node.read_after(*after_token, deadline, look);
+        let (header, response) = read.await?;
         Ok(v1::InspectResponse {
             header: Some(header),
             ..response
@@ -74,7 +79,10 @@ impl Method for List {
         Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
         let look = |replica: &Replica, now| list_page(replica, validated, now, grant_message);
-        let (header, (grants, next_page_token)) = backend.node.read_current(deadline, look).await?;
+        let read = backend
+            .node
+            .read_after(validated.after_token, deadline, look);
+        let (header, (grants, next_page_token)) = read.await?;
         Ok(v1::ListResponse {
             header: Some(header),
             grants,
