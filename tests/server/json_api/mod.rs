@@ -7,6 +7,7 @@ mod half_close;
 mod input;
 mod late_node;
 mod locks;
+mod pin;
 mod slow_calls;
 
 use fencepost_testing::{

@@ -7,6 +7,7 @@ use std::{fmt, ops::RangeInclusive};
 
 use bytes::Bytes;
 use fencepost_core::{
+    grant::ClusterId,
     limits::{CALLER_CHARS_MAX, HOLDER_CHARS_MAX, TTL_MS_DEFAULT, TTL_MS_MAX, TTL_MS_MIN},
     resource::Holder,
     token::TokenValue,
@@ -18,7 +19,10 @@ use serde::{
 };
 use serde_json::Value;
 
-use crate::api::{base::validate, transport::Api};
+use crate::api::{
+    base::{no_leader, validate},
+    transport::Api,
+};
 
 /// HTTP/1 has no pings, so a waiter that has died may keep its position for this long.
 const WAIT_MS_MAX: u64 = 10 * 60 * 1_000;
@@ -27,6 +31,9 @@ const WAIT_MS_MAX: u64 = 10 * 60 * 1_000;
 const NAME_CHARS_MAX: usize = HOLDER_CHARS_MAX - CALLER_CHARS_MAX - 18;
 
 const DEFAULT_NAME: &str = "http";
+
+/// The field with which any call can pin its cluster.
+const CLUSTER_ID: &str = "cluster_id";
 
 /// How much of an unknown field an error repeats.
 const QUOTED_CHARS_MAX: usize = 40;
@@ -68,6 +75,7 @@ impl Operation {
         })
     }
 
+    /// The fields besides [`CLUSTER_ID`].
     fn fields(self) -> &'static [&'static str] {
         match self {
             Self::Acquire => &["resource", "ttl_ms", "wait_ms", "name", "request_id"],
@@ -89,6 +97,9 @@ impl Operation {
 
     pub(super) fn parse(self, body: &[u8], api: &Api) -> Result<Input, Failure> {
         let mut fields = Fields::parse(body, self.fields())?;
+        if let Some(id) = fields.text(CLUSTER_ID)? {
+            check_cluster(&id, api)?;
+        }
         let resource = required("resource", fields.text("resource")?)?;
         fields.number("valid_ms", 0..=i64::MAX.unsigned_abs())?;
         Ok(match self {
@@ -107,9 +118,30 @@ impl Operation {
             }
             Self::Inspect => Input::Inspect(v1::InspectRequest {
                 resource,
-                holder: String::new(),
+                ..Default::default()
             }),
         })
+    }
+}
+
+/// A node never leaves its cluster, and forwards calls only to it. So this check also covers the leader.
+fn check_cluster(pinned: &str, api: &Api) -> Result<(), Failure> {
+    let pinned: ClusterId = pinned.parse().map_err(|_| {
+        let limit = "must be 32 hexadecimal digits, as `fencepost status` prints them";
+        Failure::invalid(CLUSTER_ID, limit)
+    })?;
+    match api.node.cluster_id().parse::<ClusterId>() {
+        Ok(own) if own == pinned => Ok(()),
+        Ok(_) => {
+            let limit = "must be the id of this node's cluster, which is a different one: check that all addresses \
+                         lead to your cluster, and see \"Pinned applications\" in docs/repairing-a-cluster.md";
+            Err(Failure::invalid(CLUSTER_ID, limit))
+        }
+        // The call must not wait for a leader, because this node may join any cluster meanwhile.
+        Err(_) => {
+            let why = "this node belongs to no cluster yet, so it cannot check cluster_id: retry, or use another node";
+            Err(no_leader(None, Some(why.to_owned())))
+        }
     }
 }
 
@@ -222,10 +254,10 @@ impl Fields {
             failure
         })?;
         for (n, (name, _)) in fields.0.iter().enumerate() {
-            if !known.contains(&name.as_str()) {
+            if name != CLUSTER_ID && !known.contains(&name.as_str()) {
                 let name: String = name.chars().take(QUOTED_CHARS_MAX).collect();
                 let limit = format!(
-                    "is not a field of this call, which has {}",
+                    "is not a field of this call, which has {}, {CLUSTER_ID}",
                     known.join(", ")
                 );
                 return Err(Failure::invalid(name, limit));
