@@ -37,6 +37,13 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 /// The client stays at an address of a name for at least this long. During an election, all nodes fail at once.
 const STAY_MIN: Duration = Duration::from_millis(100);
 
+/// The flow control window of a connection: the largest that HTTP/2 allows. Unread data keeps its part of the window,
+/// even after a reset, and must not stop the other streams. The windows of the streams limit the memory.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
+
+/// How much of an unread watch the client receives. This is enough for 4 MB of events a second at a distance of 30 ms.
+const WATCH_WINDOW_BYTES: u32 = 128 << 10;
+
 /// Creates the channel to a node. A simulation provides its own network here.
 pub type Connector = Arc<dyn Fn(Endpoint) -> Channel + Send + Sync>;
 
@@ -71,6 +78,8 @@ const POOLS_MAX: usize = 64;
 struct Pool {
     connections: Vec<Arc<Connection>>,
     next: AtomicUsize,
+    /// It connects with the first watch.
+    watches: LazyLock<AuthorizedChannel, Box<dyn FnOnce() -> AuthorizedChannel + Send>>,
     /// `None` with the connector of a simulation.
     dialer: Option<Dialer>,
     /// When it replaced a pool, perhaps at another address of the name. Earlier attempts say nothing about this one.
@@ -114,6 +123,12 @@ impl Connections {
     /// The same, for calls that are not operations of a pipeline.
     pub(crate) fn channel(&self, address: &Address) -> AuthorizedChannel {
         self.get(address).channel()
+    }
+
+    /// The connection for the watches of the application. It may have any number, and need not read them, so they must
+    /// not share the streams of a connection, or its memory at the node, with renewals.
+    pub(crate) fn watch_channel(&self, address: &Address) -> AuthorizedChannel {
+        self.pool(address).watches.clone()
     }
 
     /// Sends no more operations on the current streams to `address`, because a response is overdue after `waited`. Streams
@@ -232,12 +247,13 @@ impl Connections {
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(ping_timeout)
             .keep_alive_while_idle(false)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             // Responses to cancelled calls must not close the connection for the others.
             .http2_max_local_error_reset_streams(None);
         let silence_limit = SilenceLimit::new(PING_INTERVAL, PING_TIMEOUT);
         let dialer =
             Dialer::new(&endpoint, self.connect_timeout).with_silence_limit(silence_limit.clone());
-        let connect = {
+        let connect_to = |endpoint: Endpoint| {
             let (tls, connector) = (self.tls.clone(), self.connector.clone());
             let (dialer, access_token) = (dialer.clone(), self.access_token.clone());
             let timeout = self.connect_timeout;
@@ -249,6 +265,12 @@ impl Connections {
                 })
             }
         };
+        let connect_watches = connect_to(
+            endpoint
+                .clone()
+                .initial_stream_window_size(WATCH_WINDOW_BYTES),
+        );
+        let connect = connect_to(endpoint);
         let connection = |_| {
             let clock = Arc::clone(&self.clock);
             Arc::new(Connection::new(
@@ -261,6 +283,7 @@ impl Connections {
         Arc::new(Pool {
             connections: (0..self.connections_per_node).map(connection).collect(),
             next: AtomicUsize::new(0),
+            watches: LazyLock::new(Box::new(connect_watches)),
             dialer: self.connector.is_none().then_some(dialer),
             moved_at,
         })

@@ -27,7 +27,8 @@ pub(crate) use stream::{PROGRESS_INTERVAL, SILENCE_TIMEOUT};
 /// [`ErrorKind::HistoryLost`](super::ErrorKind::HistoryLost). It never skips events silently.
 ///
 /// It implements [`Stream`], but [`next`](Self::next) works without an extension trait. The watch makes
-/// progress only while it is read, and the nodes keep past events for a limited time.
+/// progress only while it is read, and the nodes keep past events for a limited time. The client receives at most 128 KiB
+/// of an unread watch, which delays no other call or watch.
 pub struct Watch {
     state: WatchState,
     cursor: Option<Cursor>,

@@ -256,7 +256,7 @@ impl Watcher {
         address: &Address,
         limit: Duration,
     ) -> Result<Streaming<WatchResponse>, AttemptError> {
-        let channel = self.shared.connections.channel(address);
+        let channel = self.shared.connections.watch_channel(address);
         let mut client = IssuerClient::new(channel);
         let sent = self.shared.clock.now();
         let answer = timeout(limit, client.watch(self.request())).await;

@@ -4,6 +4,7 @@ mod ending;
 mod events;
 mod lost_history;
 mod queue_events;
+mod unread;
 
 use std::time::Duration;
 
