@@ -85,6 +85,15 @@ impl fmt::Display for LockLost {
                 f.write_str("the runtime that renewed it has shut down")?
             }
         }
+        // A busy holder is often late, and a longer TTL does not help if its node is dead. So the failure comes first.
+        match self.cause() {
+            Some(cause) if self.stall.is_none() => write!(f, "; {cause}")?,
+            Some(cause) if is_timeout(cause) => {
+                f.write_str("; the last renewal timed out, because of the stall or an outage")?
+            }
+            Some(cause) => write!(f, "; the last renewal failed: {cause}")?,
+            None => {}
+        }
         if let Some(stall) = self.stall {
             write!(
                 f,
@@ -93,14 +102,7 @@ impl fmt::Display for LockLost {
                 stall.as_secs_f64()
             )?;
         }
-        match self.cause() {
-            Some(cause) if self.stall.is_none() => write!(f, "; {cause}"),
-            Some(cause) if is_timeout(cause) => {
-                f.write_str("; also, the last renewal timed out, because of the stall or an outage")
-            }
-            Some(cause) => write!(f, "; also, the last renewal failed: {cause}"),
-            None => Ok(()),
-        }
+        Ok(())
     }
 }
 

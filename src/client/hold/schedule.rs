@@ -534,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_after_a_stall_names_it_and_the_last_failure_before_the_deadline() {
+    fn a_loss_after_a_stall_first_names_the_last_failure_before_the_deadline() {
         let timeout = Cause::NoAnswer {
             address: "node:1".parse().unwrap(),
             waited: Duration::from_secs(1),
@@ -547,15 +547,15 @@ mod tests {
             (11_000, refused(), "node:1 cannot be reached: refused"),
             (11_000, timeout, "because of the stall or an outage"),
             (11_000, slow_connect, "because of the stall or an outage"),
-            (40_000, refused(), "outlasts such a stall"),
+            (40_000, refused(), "no renewal was acknowledged in time"),
         ] {
             let mut schedule = Schedule::default();
             let lease = insert(&mut schedule, "a", 1, 0);
             let batch = take_batch(&mut schedule, 10_000);
             fail_batch(&mut schedule, failed_at, &batch, cause);
             let message = lease.state(at(40_000)).lost().unwrap().to_string();
-            assert!(message.contains("was stalled for"), "{message}");
-            assert!(message.ends_with(ending), "{message}");
+            let (before, _) = message.split_once("; this process was stalled").unwrap();
+            assert!(before.ends_with(ending), "{message}");
         }
     }
 

@@ -120,12 +120,20 @@ async fn the_release_reports_no_expiry(fixture @ Fixture { driver, .. }: &Fixtur
 
 fn names_a_stall(lost: &Value) -> bool {
     let message = lost["message"].as_str().unwrap();
-    message.contains("this process was stalled for ")
+    let (stall, failure) = (
+        message.find("stalled for "),
+        message.find("the last renewal"),
+    );
+    assert!(
+        stall.is_none() || failure < stall,
+        "the failure must come first: {lost}"
+    );
+    stall.is_some()
 }
 
 fn names_a_failure(lost: &Value) -> bool {
     let message = lost["message"].as_str().unwrap();
-    message.contains("; also, the last renewal failed: ")
+    message.contains("the last renewal failed: ")
 }
 
 async fn a_stopped_process_loses_its_lock_and_waits_again(
