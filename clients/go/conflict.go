@@ -10,8 +10,8 @@ import (
 // conflictCheckInterval is how long an answer of another cluster counts, before new work asks its node again.
 const conflictCheckInterval = time.Second
 
-// A conflict refuses the new work of a pinned client while an endpoint answers for another cluster. Only
-// new work starts a check, so an idle client makes no calls.
+// A conflict refuses the new work of a pinned client while an endpoint that led to another cluster at the first
+// contact still does. Only new work starts a check, so an idle client makes no calls.
 type conflict struct {
 	mu       sync.Mutex
 	nodes    []*node // empty unless there is a conflict

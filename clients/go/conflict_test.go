@@ -107,7 +107,7 @@ func TestConflictIsCheckedOnceASecondAtItsNodes(t *testing.T) {
 	})
 }
 
-func TestConflictLastsUntilItsLastNodeHasLeft(t *testing.T) {
+func TestOnlyAConflictAtTheFirstContactLastsUntilItsLastNodeHasLeft(t *testing.T) {
 	for _, start := range []time.Duration{0, time.Second} {
 		pinned.simulate(t, repairedAt(start, 5*time.Second, []int{1, 2, 3}, func(e *exchange) {
 			if e.node == 3 && e.at < 15*time.Second {
@@ -119,7 +119,11 @@ func TestConflictLastsUntilItsLastNodeHasLeft(t *testing.T) {
 			time.Sleep(start)
 			f.provokeConflict()
 			time.Sleep(10 * time.Second)
-			f.wantText(f.run(f.mustNotRun), "node:3 (192.0.2.1:3) belongs to cluster other")
+			if start == 0 {
+				f.wantText(f.run(f.mustNotRun), "node:3 (192.0.2.1:3) belongs to cluster other")
+			} else {
+				f.wantError(f.run(noWork), nil)
+			}
 			time.Sleep(10 * time.Second)
 			f.wantError(f.run(noWork), nil)
 		})

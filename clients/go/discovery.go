@@ -319,8 +319,11 @@ func surveyError(failures []error) error {
 func (c *knownCluster) decide(members []answer) error {
 	first := members[0].Header
 	id := cmp.Or(c.pinned, first.ClusterId)
-	for _, m := range members {
-		c.noteConflict(m)
+	// A client that has used its cluster needs no conflict: verify asks again, and any node of that cluster suffices.
+	if known, _, _ := c.state(); known == "" {
+		for _, m := range members {
+			c.noteConflict(m)
+		}
 	}
 	var tokensAbove uint64
 	for _, m := range members {

@@ -83,9 +83,12 @@ final class KnownCluster {
     return disputed;
   }
 
-  /** Returns whether a survey must hear every node, because one may still be in another cluster. */
+  /**
+   * Returns whether a survey must hear every node, because one was in another cluster at the first
+   * contact. After a later conflict, any node of the known cluster suffices.
+   */
   boolean needsAllReplies() {
-    return disputed || conflict != null;
+    return disputed || (conflict != null && id().isEmpty());
   }
 
   boolean hasRecentConflict() {
@@ -129,7 +132,7 @@ final class KnownCluster {
 
   /** Returns whether a node of another cluster counts. At an outdated address, it does not. */
   synchronized boolean isConfirmed(Node node) {
-    return id().isEmpty() || needsAllReplies() || node.isListedSince(doubtedNanos);
+    return id().isEmpty() || disputed || node.isListedSince(doubtedNanos);
   }
 
   /** Decides on a cluster, given the status of each member that answers (at least one). */

@@ -107,7 +107,7 @@ class ConflictTest {
 
   @ParameterizedTest
   @ValueSource(booleans = {false, true})
-  void conflictLastsWhileOneNodeAnswersForAnotherCluster(boolean hasWorked) throws Exception {
+  void oneNodeOfAnotherClusterStopsOnlyANewClient(boolean hasWorked) throws Exception {
     if (hasWorked) {
       connect();
     }
@@ -127,7 +127,12 @@ class ConflictTest {
     var request = InspectRequest.newBuilder().setResource("r");
     var call = new Call<>(Rpc.INSPECT, request::build, Deadline.after(60_000));
     call.backoff = new Backoff(60_000);
-    assertRefused(() -> client.calls.run(call));
+    if (hasWorked) {
+      client.calls.run(call);
+      assertEquals(0, cluster.lastNode(InspectRequest.class));
+    } else {
+      assertRefused(() -> client.calls.run(call));
+    }
   }
 
   @Test
