@@ -148,8 +148,8 @@ impl Client {
         let resource = request.resource.to_string();
         self.shared
             .call::<Inspect>(&mut inspect, |_| v1::InspectRequest {
-                holder: String::new(),
                 resource: resource.clone(),
+                ..v1::InspectRequest::default()
             })
             .await
             .map_err(|error| error.for_operation(attempts.operation, true))?;

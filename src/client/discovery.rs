@@ -23,7 +23,7 @@ use super::method::{Method, Release, Renew, ShowStatus, Withdraw};
 use super::shared::Shared;
 
 /// How long the other endpoints may take once one has answered, so that a failed node does not delay each new
-/// client. A later answer still counts: if it comes from another cluster, all further calls fail.
+/// client. A later answer still counts: if it comes from another cluster, further calls fail.
 const GRACE: Duration = Duration::from_millis(200);
 
 /// Slow endpoints get at most this many times the timeout of an attempt.
@@ -47,6 +47,10 @@ enum ProbeResult {
 impl Shared {
     /// Returns once the next attempt may be sent.
     pub(crate) async fn verify(self: &Arc<Self>, attempts: &mut Attempts) -> Result<(), Error> {
+        if self.has_old_conflict() && !self.continues_in_conflict(attempts) {
+            // This is rare, and should not enlarge the future of each call.
+            Box::pin(self.recheck_conflict(attempts)).await?;
+        }
         self.choose_cluster(attempts).await?;
         let goes_to_leader = || attempts.count == 0 && self.view().router.leader().is_some();
         if self.options.cluster.is_some() && !goes_to_leader() {
@@ -83,18 +87,20 @@ impl Shared {
         Ok(())
     }
 
-    /// Fails if the endpoints certainly belong to different clusters. A client with a configured cluster may learn that
-    /// after its first grant, so it still keeps and returns the locks that it has.
+    /// A client with a configured cluster may meet another one after its first grant, so it still keeps and returns the
+    /// locks that it has.
+    fn continues_in_conflict(&self, attempts: &Attempts) -> bool {
+        self.options.cluster.is_some()
+            && self.verified.load(Ordering::Acquire)
+            && [Renew::NAME, Release::NAME, Withdraw::NAME].contains(&attempts.operation)
+    }
+
+    /// Fails if the endpoints certainly belong to different clusters.
     fn is_verified(&self, attempts: &Attempts) -> Result<bool, Error> {
         let conflict = self.view().conflict.clone();
-        let is_verified = self.verified.load(Ordering::Acquire);
-        let is_maintenance = || {
-            self.options.cluster.is_some()
-                && [Renew::NAME, Release::NAME, Withdraw::NAME].contains(&attempts.operation)
-        };
         match conflict {
-            None => Ok(is_verified),
-            Some(ClusterConflict::Certain(_)) if is_verified && is_maintenance() => Ok(true),
+            None => Ok(self.verified.load(Ordering::Acquire)),
+            Some(ClusterConflict::Certain(_)) if self.continues_in_conflict(attempts) => Ok(true),
             Some(ClusterConflict::Suspected(_)) => Ok(false),
             Some(ClusterConflict::Certain(mismatch)) => {
                 Err(self.error(attempts, ErrorKind::ClusterMismatch(mismatch)))
@@ -240,7 +246,7 @@ impl Shared {
     }
 
     /// Asks the node at `address` for its status, and learns the members of the cluster from it.
-    async fn probe(self: &Arc<Self>, address: &Address, timeout: Duration) -> Probe {
+    pub(crate) async fn probe(self: &Arc<Self>, address: &Address, timeout: Duration) -> Probe {
         let request = StatusRequest {};
         // Many clients may start together, and a handshake that is given up has cost the node as much as any other. Later, a
         // waiter cannot afford a long one.

@@ -79,7 +79,7 @@ impl KnownCluster {
 pub(crate) enum ClusterConflict {
     /// It may have replaced the known one.
     Suspected(Box<ClusterMismatch>),
-    /// It has not. Every further call fails.
+    /// It has not. Every further call fails, until a client with a configured cluster [recovers](super::recovery).
     Certain(Box<ClusterMismatch>),
 }
 

@@ -1,6 +1,7 @@
 //! Reads: the holder and the queue of a resource, and lists of grants.
 
 use fencepost_core::resource::{Holder, ResourceName};
+use fencepost_core::token::TokenValue;
 use fencepost_proto::v1;
 
 use super::Client;
@@ -51,18 +52,22 @@ impl Client {
         let request = v1::InspectRequest {
             holder,
             resource: resource.to_string(),
+            after_token: 0,
         };
         self.call::<Inspect, _>(request, convert::inspection).await
     }
 
-    /// Returns the grant of `resource`, and the position from which a watch reports all later changes.
+    /// Returns the grant of `resource`, and the position from which a watch reports all later changes. With
+    /// `after_token`, the read is only as new as the grant with that token, which saves a round trip.
     pub(crate) async fn grant_with_cursor(
         &self,
         resource: &ResourceName,
+        after_token: Option<TokenValue>,
     ) -> Result<(Option<LiveGrant>, Cursor), Error> {
         let request = v1::InspectRequest {
             holder: String::new(),
             resource: resource.to_string(),
+            after_token: after_token.map_or(0, TokenValue::get),
         };
         let decode = |response: v1::InspectResponse| {
             let grant = response.grant.map(convert::grant).transpose()?;
@@ -84,21 +89,23 @@ impl Client {
         page_size: u32,
         page_token: Option<&str>,
     ) -> Result<Page, Error> {
-        let listed = self.list_with_cursor(prefix, page_size, page_token).await;
-        listed.map(|(page, _)| page)
+        let listed = self.list_with_cursor(prefix, page_size, page_token, None);
+        listed.await.map(|(page, _)| page)
     }
 
-    /// Also returns the position from which a watch reports all later changes.
+    /// Also returns a position, and takes `after_token`, like [`grant_with_cursor`](Self::grant_with_cursor).
     pub(crate) async fn list_with_cursor(
         &self,
         prefix: &str,
         page_size: u32,
         page_token: Option<&str>,
+        after_token: Option<TokenValue>,
     ) -> Result<(Page, Cursor), Error> {
         let request = v1::ListRequest {
             prefix: prefix.to_owned(),
             page_size,
             page_token: page_token.unwrap_or_default().to_owned(),
+            after_token: after_token.map_or(0, TokenValue::get),
         };
         let decode = |response: v1::ListResponse| {
             let grants = response.grants.into_iter().map(convert::grant);

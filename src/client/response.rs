@@ -38,6 +38,7 @@ impl Shared {
             router,
             cluster,
             conflict,
+            conflict_seen_at,
             member_lists,
             ..
         } = &mut *view;
@@ -100,6 +101,7 @@ impl Shared {
             HeaderError::OtherCluster(other) => {
                 router.skip(&address, now);
                 *conflict = Some(ClusterConflict::Certain(other.clone()));
+                *conflict_seen_at = Some(now);
                 other_cluster(NextStep::Fail(ErrorKind::ClusterMismatch(other)))
             }
             HeaderError::Malformed(detail) => broken(detail, NextStep::Fail(ErrorKind::BadAnswer)),

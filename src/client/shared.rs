@@ -8,11 +8,11 @@ use tokio::sync::{Semaphore, watch};
 
 use super::attempts::Attempts;
 use super::cleanup::Cleanup;
-use super::clock::Clock;
+use super::clock::{BootInstant, Clock};
 use super::connections::Connections;
 use super::error::{Cause, Error, ErrorKind};
 use super::events::EventQueue;
-use super::hold::{SLOT_WATCHES_MAX, SlotCallers};
+use super::hold::{SLOT_WATCHES_MAX, SharedLockWarnings, SlotCallers};
 use super::known_cluster::{ClusterConflict, KnownCluster};
 use super::log::Log;
 use super::members::{MemberLists, MemberReads};
@@ -39,9 +39,12 @@ pub(crate) struct Shared {
     pub(crate) verifying: tokio::sync::Mutex<()>,
     /// Locked while a client with a configured cluster records the other endpoints in the background.
     pub(crate) grace: Arc<tokio::sync::Mutex<()>>,
+    /// Locked while such a client checks whether a conflict has ended.
+    pub(crate) rechecking: Arc<tokio::sync::Mutex<()>>,
     pub(crate) member_reads: MemberReads,
     pub(crate) cleanup: Cleanup,
     pub(crate) slot_callers: SlotCallers,
+    pub(crate) shared_lock_warnings: SharedLockWarnings,
     /// Has a permit for each further watch of a semaphore or a shared lock.
     pub(crate) slot_watches: Semaphore,
     /// Has a permit for each further attempt of new work at a slow node.
@@ -60,6 +63,8 @@ pub(crate) struct ClusterView {
     pub(crate) cluster: Option<KnownCluster>,
     /// Set when the endpoints belong to different clusters.
     pub(crate) conflict: Option<ClusterConflict>,
+    /// When the other cluster last answered. Set only with a configured cluster, whose conflicts can end.
+    pub(crate) conflict_seen_at: Option<BootInstant>,
     pub(crate) member_lists: MemberLists,
     pub(crate) slow_nodes: SlowNodes,
     pub(crate) retry_budget: RetryBudget,
@@ -78,6 +83,7 @@ impl Shared {
         Self {
             cleanup: Cleanup::new(options.timeout),
             slot_callers: SlotCallers::default(),
+            shared_lock_warnings: SharedLockWarnings::default(),
             slot_watches: Semaphore::new(SLOT_WATCHES_MAX),
             slow_attempts: Semaphore::new(SLOW_ATTEMPTS_MAX * options.connections),
             log: Log::default(),
@@ -90,12 +96,14 @@ impl Shared {
             verified: AtomicBool::new(false),
             verifying: tokio::sync::Mutex::new(()),
             grace: Arc::default(),
+            rechecking: Arc::default(),
             member_reads: MemberReads::default(),
             lowest_token: watch::Sender::new(0),
             view: Mutex::new(ClusterView {
                 router,
                 cluster: None,
                 conflict: None,
+                conflict_seen_at: None,
                 member_lists: MemberLists::default(),
                 slow_nodes,
                 retry_budget: RetryBudget::new(),

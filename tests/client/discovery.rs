@@ -110,6 +110,34 @@ async fn a_running_client_with_a_cluster_option_follows_no_new_cluster_and_names
     assert!(!text.contains("different clusters"), "{text}");
 }
 
+/// The check of a silent endpoint takes longer than any of the calls.
+#[tokio::test]
+async fn a_client_with_a_cluster_option_recovers_although_its_calls_are_cancelled() {
+    let (ours, theirs) = (
+        FakeNode::start(|_, _| Action::Answer).await,
+        FakeNode::start(|_, _| Action::Answer).await,
+    );
+    for node in [&ours, &theirs] {
+        node.configure(|node| node.cluster = 2);
+    }
+    let options = Options::default().cluster(ClusterId::new(1));
+    let client = Client::connect([&ours.address, &theirs.address], options).unwrap();
+    mismatch(&acquire(&client).await.unwrap_err());
+    ours.configure(|node| node.cluster = 1);
+    theirs.configure(|node| node.script = Box::new(|_, _| Action::NoAnswer));
+    let recovered = async {
+        let patience = Duration::from_millis(500);
+        while !matches!(
+            tokio::time::timeout(patience, acquire(&client)).await,
+            Ok(Ok(_))
+        ) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(LONG_TIMEOUT, recovered).await.unwrap();
+    assert_eq!(theirs.count("acquire"), 0);
+}
+
 #[tokio::test]
 async fn a_late_answer_from_another_cluster_makes_later_calls_fail() {
     let released = fail_after_a_late_answer(Options::default()).await;

@@ -27,6 +27,7 @@ pub use holders::{CurrentHolder, Holders};
 pub use lost::{LockLost, LossReason};
 pub(super) use renewer::Renewer;
 pub use resume::{Resume, ResumeError, TicketRefused, TicketRefusedReason};
+pub(crate) use shared_lock::SharedLockWarnings;
 pub use shared_lock::{HeldExclusive, HoldExclusive, HoldShared, SharedLockNames};
 pub(super) use slot_callers::SlotCallers;
 pub(super) use slot_watch::SLOT_WATCHES_MAX;
@@ -159,7 +160,7 @@ impl Hold {
     /// early then does not run again on a machine whose clock is late.
     ///
     /// It also applies if the lock is dropped or lost. It raises the [TTL](Self::ttl) to this time, so it survives a crash.
-    /// A release does not wait for it.
+    /// A release does not wait for it. It also keeps out a scheduler's retry of a failed job, so retry while you hold the lock.
     pub fn at_least(mut self, minimum: Ttl) -> Self {
         self.at_least = Some(minimum);
         self

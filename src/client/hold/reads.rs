@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use fencepost_core::token::TokenValue;
+
 use crate::{BootInstant, Client, Cursor, Error, LiveGrant};
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -30,8 +32,11 @@ pub(super) async fn list_all(
     client: &Client,
     prefix: &str,
     page_size: u32,
+    after_token: Option<TokenValue>,
 ) -> Result<(Vec<LiveGrant>, Cursor), Error> {
-    let (mut page, cursor) = client.list_with_cursor(prefix, page_size, None).await?;
+    let (mut page, cursor) = client
+        .list_with_cursor(prefix, page_size, None, after_token)
+        .await?;
     let mut grants = Vec::new();
     loop {
         grants.extend(page.grants);
@@ -39,7 +44,7 @@ pub(super) async fn list_all(
             return Ok((grants, cursor));
         };
         (page, _) = client
-            .list_with_cursor(prefix, page_size, Some(&next))
+            .list_with_cursor(prefix, page_size, Some(&next), after_token)
             .await?;
     }
 }

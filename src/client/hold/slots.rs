@@ -457,7 +457,7 @@ impl SlotSearch {
 
     async fn list_once(&self) -> Result<Occupancy, Error> {
         let prefix = self.prefix();
-        let (grants, cursor) = list_all(self.client(), &prefix, PAGE_SIZE).await?;
+        let (grants, cursor) = list_all(self.client(), &prefix, PAGE_SIZE, None).await?;
         let mut occupancy = Occupancy {
             cursor,
             queue: None,

@@ -8,9 +8,11 @@ mod exclusive;
 mod names;
 mod request;
 mod turn;
+mod warnings;
 
 pub use exclusive::HeldExclusive;
 pub use names::SharedLockNames;
+pub(crate) use warnings::SharedLockWarnings;
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -102,6 +104,9 @@ impl HoldExclusive {
     }
 
     /// Keeps both sides out for at least this time from when the hold returns; see [`Hold::at_least`].
+    ///
+    /// This is rarely what a scheduled job needs, so the client warns once: a caller that dies while it waits also stops
+    /// the shared holders for this time. Put the minimum on a separate plain lock, and take the exclusive side inside it.
     pub fn at_least(self, minimum: Ttl) -> Self {
         Self(self.0.at_least(minimum))
     }

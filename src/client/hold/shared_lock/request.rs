@@ -6,9 +6,10 @@ use std::time::Duration;
 use fencepost_core::grant::EndedHow;
 use fencepost_core::limits::WAIT_MS_MAX;
 use fencepost_core::resource::{Holder, ResourceName};
+use fencepost_core::token::TokenValue;
 
 use super::names::{SLOTS, SharedLockNames};
-use super::turn;
+use super::{turn, warnings};
 use crate::cleanup::BRIEF_WAIT;
 use crate::hold::reads::{list_all, retry_until};
 use crate::{BootInstant, Client, Cursor, Error, HeldLock, Hold, HoldError, LiveGrant, LossReason};
@@ -44,10 +45,13 @@ impl SideRequest {
             let limit = format!("it must be at most {WAIT_MS_MAX}");
             return Err(Error::invalid("hold", "wait_ms", limit));
         }
+        let holder = hold.choose_holder()?;
+        let names = SharedLockNames::new(&hold.resource)?;
+        warnings::warn_of_mistakes(&hold);
         Ok(Self {
             side,
-            holder: hold.choose_holder()?,
-            names: SharedLockNames::new(&hold.resource)?,
+            holder,
+            names,
             deadline: hold.client.now().plus(hold.wait),
             hold,
         })
@@ -133,7 +137,7 @@ impl SideRequest {
     }
 
     async fn free_slots(&self) -> Result<Vec<u32>, Error> {
-        let list = || self.read(Side::Shared);
+        let list = || self.read(Side::Shared, None);
         let (grants, _) = retry_until(self.client(), self.deadline, list).await?;
         let number = |grant: &LiveGrant| self.names.slot_of(&grant.resource);
         let held: BTreeSet<u32> = grants.iter().filter_map(number).collect();
@@ -173,19 +177,26 @@ impl SideRequest {
     }
 
     /// Returns the grants of `side`, and the position from which a watch reports their ends.
-    pub(super) async fn read(&self, side: Side) -> Result<(Vec<LiveGrant>, Cursor), Error> {
+    pub(super) async fn read(
+        &self,
+        side: Side,
+        after_token: Option<TokenValue>,
+    ) -> Result<(Vec<LiveGrant>, Cursor), Error> {
         let explain = |error| self.explain_denial(error, "read");
         match side {
             Side::Shared => {
                 let prefix = self.names.slots_prefix();
-                let listed = list_all(self.client(), &prefix, PAGE_SIZE).await;
+                let listed = list_all(self.client(), &prefix, PAGE_SIZE, after_token).await;
                 let (mut grants, cursor) = listed.map_err(explain)?;
                 grants.retain(|grant| self.names.slot_of(&grant.resource).is_some());
                 Ok((grants, cursor))
             }
             Side::Exclusive => {
                 let resource = self.names.exclusive();
-                let inspected = self.client().grant_with_cursor(&resource).await;
+                let inspected = self
+                    .client()
+                    .grant_with_cursor(&resource, after_token)
+                    .await;
                 let (grant, cursor) = inspected.map_err(explain)?;
                 Ok((grant.into_iter().collect(), cursor))
             }

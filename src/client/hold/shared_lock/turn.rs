@@ -1,10 +1,12 @@
 //! Waits for the *earlier* grants of a caller: those of the other side with a lower token.
 //!
-//! A read after the caller's grant sees all of them, because each later grant has a higher token. One has ended only if
-//! an event ends its token, or a later read lacks it. A failed read, or a lease without remaining time, proves nothing.
+//! Any state that has the caller's grant shows all of them, because each later grant has a higher token. So the first read
+//! need not be linearizable. One has ended only if an event ends its token, or a later read lacks it. A failed read, or a
+//! lease without remaining time, proves nothing.
 
 use std::time::Duration;
 
+use fencepost_core::token::TokenValue;
 use futures_util::FutureExt as _;
 
 use super::request::SideRequest;
@@ -28,8 +30,8 @@ pub(super) async fn wait(request: &SideRequest, lock: &HeldLock) -> Result<(), H
 }
 
 async fn wait_for_earlier(request: &SideRequest, lock: &HeldLock) -> Result<(), HoldError> {
-    let (client, first_read) = (request.client(), || read_earlier(request, lock));
-    let (mut earlier, cursor) = retry_until(client, request.deadline, first_read).await?;
+    let first_read = || read_earlier(request, lock, Some(lock.token().value()));
+    let (mut earlier, cursor) = retry_until(request.client(), request.deadline, first_read).await?;
     let mut needs_renewal = false;
     if !earlier.is_empty() && request.may_wait() {
         needs_renewal = follow(request, lock, &mut earlier, cursor).await?;
@@ -113,15 +115,17 @@ async fn read_after(
 ) -> Result<(Vec<LiveGrant>, Cursor), Error> {
     let jitter = request.client().shared.rng.fraction() / 2.0;
     tokio::time::sleep(pause.mul_f64(1.0 - jitter)).await;
-    read_earlier(request, lock).await
+    // A deposed leader would repeat its last state for `after_token`, and the caller would wait in vain.
+    read_earlier(request, lock, None).await
 }
 
 /// Returns the earlier grants, sorted by token.
 async fn read_earlier(
     request: &SideRequest,
     lock: &HeldLock,
+    after_token: Option<TokenValue>,
 ) -> Result<(Vec<LiveGrant>, Cursor), Error> {
-    let (mut grants, cursor) = request.read(request.other_side()).await?;
+    let (mut grants, cursor) = request.read(request.other_side(), after_token).await?;
     // A cluster that has replaced the grant's own knows no earlier grants. The renewer may not have noticed it yet.
     let lowest_token = *request.client().shared.lowest_token.borrow();
     if lock.token().value().get() < lowest_token {

@@ -100,6 +100,11 @@ impl Language {
         self.name != RUST.name
     }
 
+    /// Whether a client that has used its cluster works again as soon as one node of that cluster answers.
+    pub(super) fn skips_other_clusters(self) -> bool {
+        [GO.name, JAVA.name].contains(&self.name)
+    }
+
     /// The command that starts the driver.
     pub(super) fn command(self, endpoints: &str) -> Command {
         let mut command = if self.name != RUST.name {

@@ -41,6 +41,7 @@ mod names;
 mod network;
 mod outage;
 mod owners;
+mod pinned;
 mod programs;
 mod recall;
 mod rotation;
@@ -84,7 +85,7 @@ macro_rules! long_cases {
         cases! {
             $language,
             cleanup::cleanup, following::holders, hand_over::hand_over, host::busy_host,
-            endpoints::one_endpoint, endpoints::two_clusters, routing::routing,
+            endpoints::one_endpoint, endpoints::two_clusters, pinned::pinned_client_recovers, routing::routing,
             slow_node::slow_node, recall::recalled_waiter,
             failover::failed_nodes, failover::many_leases_on_five_nodes,
             loss::lost_locks, time_to_stop::time_to_stop,
@@ -159,7 +160,8 @@ mod python_async {
         several_calls::calls_for_several, slot_calls::calls_for_slots,
         slow_node::slow_node, recall::recalled_waiter, time_to_stop::time_to_stop,
         shared::shared_locks, shared::calls_for_shared_locks, memory::shared_locks_in_memory,
-        outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access
+        outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access,
+        pinned::pinned_client_recovers
     }
 }
 

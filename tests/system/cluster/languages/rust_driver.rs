@@ -106,7 +106,10 @@ pub(super) async fn run() {
 }
 
 fn options() -> Options {
-    let options = Options::from_env();
+    let options = match env::var("FENCEPOST_CLUSTER_ID") {
+        Ok(id) => Options::from_env().cluster(id.parse().unwrap()),
+        Err(_) => Options::from_env(),
+    };
     match env::args().next_back().as_deref() {
         Some("--events") => options.listener(print_heard),
         Some("--stuck-listener") => options.listener(|_| {

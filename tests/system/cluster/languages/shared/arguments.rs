@@ -6,7 +6,7 @@ use tonic::Code;
 
 use super::caller::{Caller, SIDES, Side, assert_mentions};
 use crate::languages::{
-    commands::{KEEP, LONG, assert_invalid},
+    commands::{KEEP, LONG, assert_invalid, unique},
     driver::Driver,
     fixture::{Backend, Fixture},
 };
@@ -46,6 +46,30 @@ pub(super) async fn bad_arguments_cause_no_call(
         caller.request_with(json!({"resource": longest}));
         caller.expect_held().await;
         driver.release_held(&caller.id).await;
+    }
+}
+
+/// It must be the driver's first use of a shared lock.
+pub(super) async fn likely_mistakes_cause_one_warning(fixture @ Fixture { driver, .. }: &Fixture) {
+    const MINIMUM: &str = "blocks all shared holders";
+    const SLASH: &str = "ends with a slash";
+    let hold = async |side, fields| {
+        let caller = Caller::new(fixture, side);
+        caller.request_with(fields);
+        caller.expect_held().await;
+        driver.release_held(&caller.id).await;
+    };
+    for side in SIDES {
+        hold(side, json!({})).await;
+    }
+    assert_eq!([MINIMUM, SLASH].map(|text| driver.warnings(text)), [0, 0]);
+    for side in SIDES {
+        hold(Side::Exclusive, json!({"at_least_ms": 100})).await;
+        hold(side, json!({"resource": format!("{}/", unique("catalog"))})).await;
+    }
+    for text in [MINIMUM, SLASH] {
+        driver.wait_for_warning(text).await;
+        assert_eq!(driver.warnings(text), 1, "{text}");
     }
 }
 

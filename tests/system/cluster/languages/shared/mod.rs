@@ -28,6 +28,7 @@ use super::{
 
 pub(super) async fn shared_locks(language: Language) {
     let fixture = &Fixture::with_nodes(language.with_timeout(LONG), 1).await;
+    arguments::likely_mistakes_cause_one_warning(fixture).await;
     without_a_network(fixture).await;
     tokio::join!(
         start::the_minimum_begins_with_the_work(fixture),
@@ -66,6 +67,7 @@ pub(super) async fn calls_for_shared_locks(language: Language) {
     on_both_sides(|side| a_grant_just_before_is_seen(fixture, calls, side)).await;
     on_both_sides(|side| a_grant_just_after_is_ignored(fixture, calls, side)).await;
     reads::all_pages_count(fixture, calls).await;
+    on_both_sides(|side| reads::only_the_first_read_has_the_token(fixture, calls, side)).await;
     on_both_sides(|side| start::a_listener_hears_only_the_result(fixture, calls, side)).await;
     on_both_sides(|side| watches::an_event_alone_starts_the_work(fixture, calls, side)).await;
     watches::any_reliance_on_a_read_needs_a_renewal(fixture, calls).await;

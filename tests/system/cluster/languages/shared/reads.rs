@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use fencepost_proto::{failure::Reason, v1::WatchRequest};
+use fencepost_proto::{
+    failure::Reason,
+    v1::{InspectRequest, ListRequest, WatchRequest},
+};
 use fencepost_testing::{
     proxied_calls::{CallFault, ProxiedCalls},
     proxy::Direction::{Requests, Responses},
@@ -14,7 +17,7 @@ use tokio::time::sleep;
 
 use super::{
     arguments::expect_missing_right,
-    caller::{Caller, PAUSE, Side, refusal},
+    caller::{Caller, PAUSE, Side, refusal, token_of},
 };
 use crate::languages::{
     commands::{LONG, NO_WAIT},
@@ -131,6 +134,42 @@ pub(super) async fn all_pages_count(fixture: &Fixture, calls: &ProxiedCalls) {
         }
     })
     .await;
+}
+
+/// With the token, a deposed leader may answer. It would show the earlier grant in every later read.
+pub(super) async fn only_the_first_read_has_the_token(
+    fixture: &Fixture,
+    calls: &ProxiedCalls,
+    side: Side,
+) {
+    let caller = Caller::blocked(fixture, side).await;
+    let ((method, target), prefix) = (caller.read(), caller.prefix());
+    if side == Side::Exclusive {
+        fixture.occupy(&format!("{target}01")).await;
+        calls.set_page_size(&target, 1);
+    }
+    calls.inject("Watch", &prefix, refusal(Reason::Limit));
+    caller.request(LONG);
+    let token = token_of(&caller.wait_for_grant().await);
+    let sent_tokens = || -> Vec<u64> {
+        let reads = calls.of(method, &target).into_iter();
+        match side {
+            Side::Shared => reads
+                .map(|it| it.request::<InspectRequest>().after_token)
+                .collect(),
+            Side::Exclusive => reads
+                .map(|it| it.request::<ListRequest>().after_token)
+                .collect(),
+        }
+    };
+    wait_until("a read has no token", || sent_tokens().contains(&0)).await;
+    caller.hand_over().await;
+    let mut sent = sent_tokens();
+    if side == Side::Exclusive {
+        assert_eq!(sent[..2], [token; 2], "each page of the first read has it");
+    }
+    sent.dedup();
+    assert_eq!(sent, [token, 0]);
 }
 
 pub(super) async fn a_denied_read_leaves_no_grant(

@@ -1,0 +1,41 @@
+//! Warns of arguments for a shared lock that are valid, but probably a mistake.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tracing::warn;
+
+use crate::Hold;
+
+/// The warnings that a client has given. It gives each once.
+#[derive(Default)]
+pub(crate) struct SharedLockWarnings {
+    minimum_hold: AtomicBool,
+    final_slash: AtomicBool,
+}
+
+/// Only the exclusive side can have a minimum hold.
+pub(super) fn warn_of_mistakes(hold: &Hold) {
+    let shared = &hold.client.shared;
+    let given = &shared.shared_lock_warnings;
+    if hold.at_least.is_some() && !given.minimum_hold.swap(true, Ordering::Relaxed) {
+        let name = hold.resource.clone();
+        shared.log.write(move || {
+            warn!(
+                resource = name.as_str(),
+                "the exclusive hold has a minimum hold, which blocks all shared holders for that time, even if this \
+                 process dies while it waits: put the minimum hold on a separate plain lock, and take the exclusive \
+                 side inside it"
+            );
+        });
+    }
+    if hold.resource.as_str().ends_with('/') && !given.final_slash.swap(true, Ordering::Relaxed) {
+        let name = hold.resource.clone();
+        shared.log.write(move || {
+            warn!(
+                resource = name.as_str(),
+                "the name of the shared lock ends with a slash, so it is a different lock from the one without it: \
+                 only access rules need the slash"
+            );
+        });
+    }
+}

@@ -1,0 +1,73 @@
+//! Lets a client with a configured cluster work again once no endpoint answers for another cluster.
+//!
+//! Such a client cannot choose the wrong cluster, so a conflict only reports a mistake, and may end. New work asks the
+//! endpoints again if the last response of the other cluster is old. An idle client sends nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use super::address::Address;
+use super::attempts::Attempts;
+use super::error::{Error, ErrorKind, NextStep};
+use super::shared::Shared;
+
+/// For this long after a response of another cluster, new work fails without a call.
+const RECHECK_AFTER: Duration = Duration::from_secs(1);
+
+impl Shared {
+    /// Returns whether there is a conflict that may have ended.
+    pub(crate) fn has_old_conflict(&self) -> bool {
+        let seen_at = self.view().conflict_seen_at;
+        seen_at.is_some_and(|at| self.clock.now().since(at) >= RECHECK_AFTER)
+    }
+
+    /// Returns once the conflict has been confirmed or has ended. All calls share one check, which outlasts them: a
+    /// silent endpoint may take longer than any caller waits.
+    pub(crate) async fn recheck_conflict(
+        self: &Arc<Self>,
+        attempts: &Attempts,
+    ) -> Result<(), Error> {
+        if let Ok(checking) = Arc::clone(&self.rechecking).try_lock_owned() {
+            let shared = Arc::clone(self);
+            tokio::spawn(async move {
+                if shared.has_old_conflict() && !shared.finds_other_cluster().await {
+                    let mut view = shared.view();
+                    (view.conflict, view.conflict_seen_at) = (None, None);
+                }
+                drop(checking);
+            });
+        }
+        let remaining = attempts.remaining(self.clock.now());
+        let checked = tokio::time::timeout(remaining, self.rechecking.lock()).await;
+        checked.map(drop).map_err(|_| self.timeout_error(attempts))
+    }
+
+    /// Asks all endpoints, because the client may not have met each node of the other cluster.
+    async fn finds_other_cluster(self: &Arc<Self>) -> bool {
+        let mut probes = JoinSet::new();
+        let configured = self.view().router.configured().to_vec();
+        for address in configured {
+            let shared = Arc::clone(self);
+            probes.spawn(async move { shared.leads_to_other_cluster(&address).await });
+        }
+        while let Some(result) = probes.join_next().await {
+            if matches!(result, Ok(true)) {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn leads_to_other_cluster(self: &Arc<Self>, endpoint: &Address) -> bool {
+        let probe = || self.probe(endpoint, self.options.attempt_timeout);
+        let next = probe().await.err().map(|error| error.next);
+        if !matches!(next, Some(NextStep::Fail(ErrorKind::ClusterMismatch(_)))) {
+            return false;
+        }
+        // A name may have moved back while the other cluster still runs. A new connection looks it up again.
+        self.connections.replace_if_idle(endpoint, self.clock.now());
+        probe().await.is_err()
+    }
+}
