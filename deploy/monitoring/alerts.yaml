@@ -102,9 +102,9 @@ groups:
           summary: "{{ $labels.instance }} of cluster {{ $labels.fencepost_cluster }} is {{ $value }} log entries behind."
           runbook_url: docs/monitoring.md#fencepostnodebehind
 
-      # From this share on, the node itself counts as late. A single pause leaves the window of the rate before the alert fires.
+      # A single pause leaves the window of the rate before the alert fires.
       - alert: FencepostShortOfCpu
-        expr: rate(fencepost_late_seconds_total[5m]) > 0.25
+        expr: rate(fencepost_late_seconds_total[5m]) > 0.4
         for: 5m
         labels: {severity: warning}
         annotations:

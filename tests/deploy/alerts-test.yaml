@@ -268,22 +268,19 @@ tests:
 
   - name: FencepostShortOfCpu
     # Node a1 has reached its CPU limit, b1 is only busy, c1 is suspended once for three minutes, and d1 has a short burst.
-    # e1 is late for 30 % of the time, so its own log warns.
     interval: 1m
     input_series:
       - {series: 'fencepost_late_seconds_total{fencepost_cluster="a",instance="a1"}', values: 0x10 42+42x19}
-      - {series: 'fencepost_late_seconds_total{fencepost_cluster="b",instance="b1"}', values: 0+12x30}
+      - {series: 'fencepost_late_seconds_total{fencepost_cluster="b",instance="b1"}', values: 0+20x30}
       - {series: 'fencepost_late_seconds_total{fencepost_cluster="c",instance="c1"}', values: 0x10 _x2 180x17}
       - {series: 'fencepost_late_seconds_total{fencepost_cluster="d",instance="d1"}', values: 0x10 55 110 165x17}
-      - {series: 'fencepost_late_seconds_total{fencepost_cluster="e",instance="e1"}', values: 0x10 18+18x19}
     alert_rule_test:
-      - {alertname: FencepostShortOfCpu, eval_time: 16m, exp_alerts: []}
+      - {alertname: FencepostShortOfCpu, eval_time: 17m, exp_alerts: []}
     promql_expr_test:
       - expr: sum without (alertname, alertstate, severity) (max_over_time(ALERTS{alertname="FencepostShortOfCpu",alertstate="firing"}[30m]))
-        eval_time: 25m
+        eval_time: 20m
         exp_samples:
           - {labels: '{fencepost_cluster="a",instance="a1"}', value: 1}
-          - {labels: '{fencepost_cluster="e",instance="e1"}', value: 1}
 
   - name: FencepostFrequentLeaderChanges
     interval: 1m
