@@ -134,15 +134,6 @@ impl ConnectionBudget {
             || (may_share && left.is_some_and(|left| left >= least))
     }
 
-    /// Returns the shared bytes that no connection holds, or 0 if this connection may not use them.
-    pub(super) fn shared_bytes_left(&self) -> usize {
-        if self.has_only_own() {
-            return 0;
-        }
-        let held = self.pool().held.load(Ordering::Relaxed);
-        self.shared_bytes().saturating_sub(held)
-    }
-
     /// Reserves `bytes` whether they fit or not.
     pub fn reserve(&self, bytes: usize) {
         let before = self.0.held.fetch_add(bytes, Ordering::Relaxed);

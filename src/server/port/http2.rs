@@ -10,11 +10,11 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::sync::Notify;
 
 use super::{
-    BudgetLimits, Connection, ConnectionBudget, ConnectionTimeouts,
+    Budget, BudgetLimits, Connection, ConnectionBudget, ConnectionTimeouts,
     body::ResponseBody,
     connection::drive,
     open_connections::ConnectionUsage,
-    resets::CountResets,
+    resets::{CountResets, ResetTable},
     stream::{self, StreamUsage},
 };
 
@@ -61,6 +61,7 @@ pub(super) async fn serve<F>(
     settings: Http2Settings,
     connection: Connection,
     budget: ConnectionBudget,
+    reset_tables: &Budget,
     answer: impl Fn(Request<Incoming>) -> F,
     closing: impl Future<Output = Duration>,
 ) where
@@ -72,7 +73,8 @@ pub(super) async fn serve<F>(
         connection: connection.usage(),
         close: Arc::clone(&close),
     };
-    let connection = CountResets::new(connection, budget, settings.streams_max);
+    let resets = ResetTable::new(budget, reset_tables, settings.streams_max);
+    let connection = CountResets::new(connection, resets);
     let service = service_fn(answer);
     let connection = settings
         .builder(streams)

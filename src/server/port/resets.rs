@@ -4,6 +4,10 @@
 //! the stream for a while, to ignore its late frames. The table of these streams can grow to megabytes, and does not
 //! shrink while the connection is open. hyper neither limits it nor reports each reset, so this module counts the
 //! RST_STREAM frames that the node sends.
+//!
+//! Only closing a connection frees its table. Calls are refused when the budget is used up, and that must not also end the
+//! renewals on their connection. So the tables always get their memory from the budget, and have a second limit, for which
+//! they compete only with each other.
 
 use std::{
     io,
@@ -14,7 +18,7 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{Connection, ConnectionBudget};
+use super::{Budget, BudgetLimits, Connection, ConnectionBudget};
 use crate::clock;
 
 /// How long h2 remembers a stream.
@@ -26,13 +30,22 @@ const REMEMBERED_PER_STREAM: usize = 2;
 /// An entry of h2's table, with its index and the room to grow.
 const ENTRY_BYTES: usize = 512;
 
-/// Any connection may have this many resets, even if the shared memory is used up.
+/// Any connection may have this many resets, even if the memory for tables is used up.
 const FREE_ENTRIES: usize = 50;
 
 /// The type of the frame (RFC 9113, section 6.4).
 const RST_STREAM: u8 = 3;
 
-/// An HTTP/2 connection that fails if its reset streams take more memory than is left for all other connections.
+/// Returns the limit for all tables of a port. With a quarter of its shared bytes, they alone never make its memory low.
+pub(super) fn table_budget(port: BudgetLimits) -> Budget {
+    Budget::new(BudgetLimits {
+        shared_bytes: port.shared_bytes / 4,
+        connection_bytes: 0,
+        ..port
+    })
+}
+
+/// An HTTP/2 connection that fails if its table would take more memory than it leaves for the other tables.
 pub(super) struct CountResets {
     connection: Connection,
     frames: FrameTracker,
@@ -40,11 +53,11 @@ pub(super) struct CountResets {
 }
 
 impl CountResets {
-    pub(super) fn new(connection: Connection, budget: ConnectionBudget, streams_max: u32) -> Self {
+    pub(super) fn new(connection: Connection, table: ResetTable) -> Self {
         CountResets {
             connection,
             frames: FrameTracker::default(),
-            table: ResetTable::new(budget, streams_max as usize, clock::now()),
+            table,
         }
     }
 
@@ -137,8 +150,10 @@ impl FrameTracker {
 
 /// Reserves the memory for the largest size that h2's table can have had, until the connection ends.
 #[derive(Debug)]
-struct ResetTable {
+pub(super) struct ResetTable {
     budget: ConnectionBudget,
+    /// The share of this connection in the [`table_budget`].
+    share: ConnectionBudget,
     entries_max: usize,
     /// Resets are counted in periods of [`REMEMBERED_FOR`], so the last two include all that h2 remembers.
     period_began: Instant,
@@ -148,11 +163,12 @@ struct ResetTable {
 }
 
 impl ResetTable {
-    fn new(budget: ConnectionBudget, streams_max: usize, now: Instant) -> Self {
+    pub(super) fn new(budget: ConnectionBudget, tables: &Budget, streams_max: u32) -> Self {
         ResetTable {
             budget,
-            entries_max: streams_max.saturating_mul(REMEMBERED_PER_STREAM),
-            period_began: now,
+            share: tables.connection(),
+            entries_max: (streams_max as usize).saturating_mul(REMEMBERED_PER_STREAM),
+            period_began: clock::now(),
             in_period: 0,
             in_previous_period: 0,
             held: 0,
@@ -169,18 +185,19 @@ impl ResetTable {
         self.in_period += resets;
         let entries = (self.in_previous_period + self.in_period).min(self.entries_max);
         let bytes = entries.saturating_sub(FREE_ENTRIES) * ENTRY_BYTES;
-        if bytes <= self.held {
+        let more = bytes.saturating_sub(self.held);
+        if more == 0 {
             return Ok(());
         }
-        // Not `try_reserve`: a connection whose calls are refused for their memory has resets, and must stay open.
-        if bytes > self.budget.shared_bytes_left() {
+        if self.budget.has_only_own() || !self.share.has_room(more, true) {
             tracing::warn!(
                 resets = entries,
                 "closed a connection, because there is no memory to remember its refused calls"
             );
             return Err(io::ErrorKind::OutOfMemory.into());
         }
-        self.budget.reserve(bytes - self.held);
+        self.budget.reserve(more);
+        self.share.reserve(more);
         self.held = bytes;
         Ok(())
     }
@@ -189,24 +206,21 @@ impl ResetTable {
 impl Drop for ResetTable {
     fn drop(&mut self) {
         self.budget.release(self.held);
+        self.share.release(self.held);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::port::{Budget, BudgetLimits};
 
-    const SHARED_BYTES: usize = 1_000 * ENTRY_BYTES;
-
-    fn budget() -> Budget {
-        Budget::new(BudgetLimits {
-            shared_bytes: SHARED_BYTES,
-            connection_bytes: 0,
-            stall_timeout: Duration::MAX,
-            stall_timeout_when_low: Duration::MAX,
-        })
-    }
+    /// The tables may have 1,000 entries in all.
+    const LIMITS: BudgetLimits = BudgetLimits {
+        shared_bytes: 4_000 * ENTRY_BYTES,
+        connection_bytes: 0,
+        stall_timeout: Duration::MAX,
+        stall_timeout_when_low: Duration::MAX,
+    };
 
     #[test]
     fn resets_are_counted_however_the_frames_are_split() {
@@ -227,33 +241,41 @@ mod tests {
 
     #[test]
     fn a_table_holds_the_memory_of_its_largest_size_until_it_is_dropped() {
-        let (budget, start) = (budget(), clock::now());
-        let used = || (SHARED_BYTES - budget.connection().shared_bytes_left()) / ENTRY_BYTES;
-        let mut table = ResetTable::new(budget.connection(), 200, start);
-        let mut add = |seconds, resets| {
-            let now = start + Duration::from_secs(seconds);
-            table.add(resets, now).unwrap();
-        };
-        add(4, FREE_ENTRIES);
-        assert_eq!(used(), 0);
-        add(6, 100);
-        assert_eq!(used(), 100);
-        for minute in 1..100 {
-            add(60 * minute, 100);
+        let (budget, tables) = (Budget::new(LIMITS), table_budget(LIMITS));
+        let mut table = ResetTable::new(budget.connection(), &tables, 200);
+        let start = table.period_began;
+        for (seconds, resets, entries) in [
+            (4, FREE_ENTRIES, 0),
+            (6, 100, 100),
+            (60, 150, 100),
+            (120, 10, 100),
+            (180, 10_000, 400 - FREE_ENTRIES),
+        ] {
+            table
+                .add(resets, start + Duration::from_secs(seconds))
+                .unwrap();
+            assert_eq!(table.held, entries * ENTRY_BYTES, "after {seconds} s");
         }
-        assert_eq!(used(), 100);
-        add(6_000, 10_000);
-        assert_eq!(used(), 400 - FREE_ENTRIES);
+        let is_unused = |budget: &Budget, bytes| budget.connection().has_room(bytes, false);
+        assert!(!is_unused(&budget, LIMITS.shared_bytes));
         drop(table);
-        assert_eq!(used(), 0);
+        assert!(is_unused(&budget, LIMITS.shared_bytes));
+        assert!(is_unused(&tables, LIMITS.shared_bytes / 4));
     }
 
     #[test]
-    fn an_unknown_caller_gets_no_shared_memory_for_resets() {
-        let (connection, now) = (budget().connection(), clock::now());
-        connection.limit_to_own();
-        let mut table = ResetTable::new(connection, 200, now);
-        table.add(FREE_ENTRIES, now).unwrap();
-        table.add(1, now).unwrap_err();
+    fn only_other_tables_limit_that_of_a_known_caller() {
+        let (budget, tables) = (Budget::new(LIMITS), table_budget(LIMITS));
+        budget.connection().reserve(LIMITS.shared_bytes);
+        let new_table = || ResetTable::new(budget.connection(), &tables, 4_096);
+        let (mut first, mut second, mut unknown) = (new_table(), new_table(), new_table());
+        let now = clock::now();
+        first.add(FREE_ENTRIES + 500, now).unwrap();
+        first.add(1, now).unwrap_err();
+        unknown.budget.limit_to_own();
+        unknown.add(FREE_ENTRIES, now).unwrap();
+        unknown.add(1, now).unwrap_err();
+        second.add(FREE_ENTRIES + 250, now).unwrap();
+        second.add(1, now).unwrap_err();
     }
 }

@@ -18,6 +18,7 @@ use super::{
     json::is_grpc,
     keep_alive,
     open_connections::client_network,
+    resets,
     stream::StreamUsage,
 };
 
@@ -60,6 +61,7 @@ pub(crate) async fn serve_on(
         tls,
         connection_limit,
         budget: Budget::new(settings.budget),
+        reset_tables: resets::table_budget(settings.budget),
         router,
     });
     for number in 0.. {
@@ -84,6 +86,7 @@ struct Port {
     tls: Option<PortTls>,
     connection_limit: ConnectionLimit,
     budget: Budget,
+    reset_tables: Budget,
     router: Router,
 }
 
@@ -147,7 +150,8 @@ impl Port {
                 self.identify(&budget, &request);
                 Arc::clone(&self).handle_request(info.clone(), request)
             };
-            http2::serve(self.settings, connection, budget.clone(), answer, ending).await;
+            let (settings, tables) = (self.settings, &self.reset_tables);
+            http2::serve(settings, connection, budget.clone(), tables, answer, ending).await;
         }
     }
 
