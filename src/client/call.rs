@@ -63,6 +63,10 @@ impl Shared {
                 self.back_off(attempts).await?;
                 continue;
             };
+            if self.must_confirm(&address, attempts) {
+                Box::pin(self.confirm_cluster(address, attempts)).await?;
+                continue;
+            }
             if pace.is_slow && room.is_none() {
                 room = Box::pin(self.wait_for_room(attempts, address)).await;
                 continue;

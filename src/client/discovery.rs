@@ -89,7 +89,7 @@ impl Shared {
 
     /// A client with a configured cluster may meet another one after its first grant, so it still keeps and returns the
     /// locks that it has.
-    fn continues_in_conflict(&self, attempts: &Attempts) -> bool {
+    pub(crate) fn continues_in_conflict(&self, attempts: &Attempts) -> bool {
         self.options.cluster.is_some()
             && self.verified.load(Ordering::Acquire)
             && [Renew::NAME, Release::NAME, Withdraw::NAME].contains(&attempts.operation)

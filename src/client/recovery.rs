@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::address::Address;
-use super::attempts::Attempts;
+use super::attempts::{AttemptError, Attempts};
 use super::error::{Error, ErrorKind, NextStep};
 use super::shared::Shared;
 
@@ -44,6 +44,32 @@ impl Shared {
         checked.map(drop).map_err(|_| self.timeout_error(attempts))
     }
 
+    /// Returns whether `endpoint` has been silent since it answered for another cluster, which would obey new work.
+    pub(crate) fn must_confirm(&self, endpoint: &Address, attempts: &Attempts) -> bool {
+        self.view().foreign.contains(endpoint) && !self.continues_in_conflict(attempts)
+    }
+
+    /// Asks such an endpoint for its cluster. A failure counts as that of an attempt without an effect.
+    pub(crate) async fn confirm_cluster(
+        self: &Arc<Self>,
+        endpoint: Address,
+        attempts: &mut Attempts,
+    ) -> Result<(), Error> {
+        let timeout = attempts.next_timeout(self.options.attempt_timeout, self.clock.now());
+        let Err(mut error) = self.probe(&endpoint, timeout).await else {
+            return Ok(());
+        };
+        error.outcome_unknown = false;
+        // A refusal has no header, so it may come from the other cluster.
+        if !is_mismatch(&error) {
+            error.next = NextStep::TryNextNode;
+        }
+        match attempts.record_failure(endpoint, error) {
+            Some(kind) => Err(self.error(attempts, kind)),
+            None => Ok(()),
+        }
+    }
+
     /// Asks all endpoints, because the client may not have met each node of the other cluster.
     async fn finds_other_cluster(self: &Arc<Self>) -> bool {
         let mut probes = JoinSet::new();
@@ -62,12 +88,15 @@ impl Shared {
 
     async fn leads_to_other_cluster(self: &Arc<Self>, endpoint: &Address) -> bool {
         let probe = || self.probe(endpoint, self.options.attempt_timeout);
-        let next = probe().await.err().map(|error| error.next);
-        if !matches!(next, Some(NextStep::Fail(ErrorKind::ClusterMismatch(_)))) {
+        if !probe().await.is_err_and(|error| is_mismatch(&error)) {
             return false;
         }
-        // A name may have moved back while the other cluster still runs. A new connection looks it up again.
+        // A name or a proxy may have been corrected while the other cluster still runs. Only a new connection shows that.
         self.connections.replace_if_idle(endpoint, self.clock.now());
         probe().await.is_err()
     }
+}
+
+fn is_mismatch(error: &AttemptError) -> bool {
+    matches!(error.next, NextStep::Fail(ErrorKind::ClusterMismatch(_)))
 }

@@ -39,6 +39,7 @@ impl Shared {
             cluster,
             conflict,
             conflict_seen_at,
+            foreign,
             member_lists,
             ..
         } = &mut *view;
@@ -51,6 +52,7 @@ impl Shared {
         let error =
             match known_cluster::check_header(cluster, self.options.cluster, header, address) {
                 Ok(()) => {
+                    foreign.remove(address);
                     router.mark_reachable(address);
                     router.end_outage();
                     if let Some(leader) = header.and_then(|header| header.leader.as_ref()) {
@@ -65,14 +67,7 @@ impl Shared {
             self.connections.leave(address, sent, now);
         }
         let address = address.clone();
-        let broken = |detail: &str, next| AttemptError {
-            cause: Cause::ConnectionBroken {
-                address: address.clone(),
-                detail: detail.to_owned(),
-            },
-            outcome_unknown: true,
-            next,
-        };
+        let broken = |detail, next| bad_header(&address, detail, next);
         let other_cluster = |next| broken("the node belongs to another cluster", next);
         Err(match error {
             HeaderError::Forming(why) => {
@@ -102,6 +97,7 @@ impl Shared {
                 router.skip(&address, now);
                 *conflict = Some(ClusterConflict::Certain(other.clone()));
                 *conflict_seen_at = Some(now);
+                foreign.insert(address.clone());
                 other_cluster(NextStep::Fail(ErrorKind::ClusterMismatch(other)))
             }
             HeaderError::Malformed(detail) => broken(detail, NextStep::Fail(ErrorKind::BadAnswer)),
@@ -291,6 +287,18 @@ fn excused_timeout(address: &Address, waited: Duration) -> AttemptError {
         cause: Cause::NoAnswer { address, waited },
         outcome_unknown: true,
         next: NextStep::Excused,
+    }
+}
+
+/// The node has processed the request, but the client cannot use its response.
+fn bad_header(address: &Address, detail: &str, next: NextStep) -> AttemptError {
+    AttemptError {
+        cause: Cause::ConnectionBroken {
+            address: address.clone(),
+            detail: detail.to_owned(),
+        },
+        outcome_unknown: true,
+        next,
     }
 }
 

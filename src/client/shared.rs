@@ -1,11 +1,13 @@
 //! The state that all clones of a client share.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 
+use super::address::Address;
 use super::attempts::Attempts;
 use super::cleanup::Cleanup;
 use super::clock::{BootInstant, Clock};
@@ -65,6 +67,8 @@ pub(crate) struct ClusterView {
     pub(crate) conflict: Option<ClusterConflict>,
     /// When the other cluster last answered. Set only with a configured cluster, whose conflicts can end.
     pub(crate) conflict_seen_at: Option<BootInstant>,
+    /// The endpoints whose last response came from another cluster than the configured one.
+    pub(crate) foreign: BTreeSet<Address>,
     pub(crate) member_lists: MemberLists,
     pub(crate) slow_nodes: SlowNodes,
     pub(crate) retry_budget: RetryBudget,
@@ -104,6 +108,7 @@ impl Shared {
                 cluster: None,
                 conflict: None,
                 conflict_seen_at: None,
+                foreign: BTreeSet::new(),
                 member_lists: MemberLists::default(),
                 slow_nodes,
                 retry_budget: RetryBudget::new(),

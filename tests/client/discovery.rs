@@ -124,6 +124,11 @@ async fn a_client_with_a_cluster_option_recovers_although_its_calls_are_cancelle
     let client = Client::connect([&ours.address, &theirs.address], options).unwrap();
     mismatch(&acquire(&client).await.unwrap_err());
     ours.configure(|node| node.cluster = 1);
+    // A second check shows that the client has met this node of the other cluster.
+    while theirs.count("status") < 3 {
+        drop(acquire(&client).await);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
     theirs.configure(|node| node.script = Box::new(|_, _| Action::NoAnswer));
     let recovered = async {
         let patience = Duration::from_millis(500);
@@ -135,6 +140,12 @@ async fn a_client_with_a_cluster_option_recovers_although_its_calls_are_cancelle
         }
     };
     tokio::time::timeout(LONG_TIMEOUT, recovered).await.unwrap();
+
+    // Unless it has returned, a failover must not lead there.
+    let refuse = || Action::ProxyStatus(tonic::Status::unavailable("no leader"));
+    ours.configure(|node| node.script = Box::new(move |_, _| refuse()));
+    theirs.configure(|node| node.script = Box::new(|_, _| Action::Answer));
+    mismatch(&acquire(&client).await.unwrap_err());
     assert_eq!(theirs.count("acquire"), 0);
 }
 

@@ -7,7 +7,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -79,7 +79,8 @@ impl Proxy {
         socket.bind((target.ip(), port).into()).unwrap();
         let listener = socket.listen(1_024).unwrap();
         let link = Arc::new(Link {
-            target,
+            target: Mutex::new(target),
+            bytes_returned: AtomicU64::new(0),
             bytes_per_second,
             faults: watch::Sender::default(),
             requests: Mutex::default(),
@@ -93,6 +94,11 @@ impl Proxy {
 
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Sends new connections to `target`. Open ones stay where they are, as when a load balancer reloads.
+    pub fn redirect(&self, target: impl ToString) {
+        *self.link.target.lock().unwrap() = target.to_string().parse().unwrap();
     }
 
     /// Holds all bytes until [`Self::resume`]. Neither side gets an error. New connections reach the target only then,
@@ -165,6 +171,11 @@ impl Proxy {
         self.link.requests.lock().unwrap().connections
     }
 
+    /// The number of bytes that arrived at the clients.
+    pub fn bytes_returned(&self) -> u64 {
+        self.link.bytes_returned.load(Ordering::Relaxed)
+    }
+
     /// The number of bytes that arrived at the target.
     pub fn bytes_carried(&self) -> u64 {
         self.link.requests.lock().unwrap().bytes_carried
@@ -182,7 +193,8 @@ impl Proxy {
 
 /// What the connections of a proxy share.
 struct Link {
-    target: SocketAddr,
+    target: Mutex<SocketAddr>,
+    bytes_returned: AtomicU64,
     bytes_per_second: Option<u32>,
     faults: watch::Sender<Faults>,
     requests: Mutex<RequestTraffic>,
@@ -289,7 +301,8 @@ impl Connection {
         let (requests, queued_requests) = mpsc::unbounded_channel();
         let target_side = async {
             self.wait_for_arrival(Requests, accepted_at).await;
-            let Ok(stream) = TcpStream::connect(self.link.target).await else {
+            let target = *self.link.target.lock().unwrap();
+            let Ok(stream) = TcpStream::connect(target).await else {
                 return;
             };
             let (from_target, to_target) = split(stream);
@@ -342,8 +355,13 @@ impl Connection {
             self.wait_for_arrival(direction, due).await;
             if direction == Direction::Requests {
                 self.link.requests.lock().unwrap().bytes_carried += bytes.len() as u64;
-            } else if self.awaits_response.swap(false, Ordering::Relaxed) {
-                self.link.requests.lock().unwrap().round_trips += 1;
+            } else {
+                self.link
+                    .bytes_returned
+                    .fetch_add(bytes.len() as u64, Ordering::Relaxed);
+                if self.awaits_response.swap(false, Ordering::Relaxed) {
+                    self.link.requests.lock().unwrap().round_trips += 1;
+                }
             }
             if stream.write_all(&bytes).await.is_err() {
                 return;

@@ -59,6 +59,20 @@ pub(super) async fn pinned_client_recovers(language: Language) {
         nodes.proxies[1].heal();
         nodes.move_calls(driver, 1).await;
     }
+
+    // The other cluster keeps running, and the connections to it stay open.
+    (0..2).for_each(|node| set_cluster(node, OTHER));
+    wait_for_refusal(driver).await;
+    assert_stays_refused(driver, nodes).await;
+    let own = Nodes::start(1).await;
+    for proxy in &nodes.proxies {
+        proxy.redirect(&own.fakes[0].address);
+    }
+    eventually("the client uses a new connection", TIMEOUT, async || {
+        sleep(POLL_PAUSE).await;
+        (inspect(driver).await["event"] == "inspected").then_some(())
+    })
+    .await;
 }
 
 async fn inspect(driver: &Driver) -> Value {
