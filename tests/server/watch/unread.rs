@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fencepost::{Change, Client, Options, Watch, WatchOptions, grant::Ttl};
-use fencepost_testing::waiting::TIMEOUT;
+use fencepost_testing::{proxy::Proxy, waiting::TIMEOUT};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
@@ -12,8 +12,8 @@ use crate::nodes::{Nodes, acquire, expect_token};
 /// With [`GRANTS`], they get more than the 5 MiB of the usual window of a connection.
 const WATCHES: usize = 48;
 
-/// Their events have about 900 bytes each, which is more in all than the window of a watch.
-const GRANTS: usize = 200;
+/// Their events have about 900 bytes each, which is about three times the window of a watch in all.
+const GRANTS: usize = 400;
 
 async fn read_tokens(watch: &mut Watch) -> Vec<u64> {
     let mut tokens = Vec::new();
@@ -31,7 +31,8 @@ async fn read_tokens(watch: &mut Watch) -> Vec<u64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_watches_stop_no_renewal_and_no_other_watch() {
     let nodes = Nodes::start(1).await;
-    let endpoint = nodes.node(0).addresses().client.to_string();
+    let proxy = Proxy::start(nodes.node(0).addresses().client);
+    let endpoint = proxy.address().to_string();
     let options = Options::default().attempt_timeout(TIMEOUT);
     let client = Client::connect([endpoint], options.timeout(TIMEOUT)).unwrap();
     let ttl = Ttl::try_from(Duration::from_secs(600)).unwrap();
@@ -61,6 +62,9 @@ async fn unread_watches_stop_no_renewal_and_no_other_watch() {
         renewed[0],
         fencepost::RenewOutcome::Renewed { .. }
     ));
+    assert!(proxy.connections() >= 2, "the watches share the connection");
+    let received = proxy.bytes_returned();
+    assert!(received < WATCHES as u64 * (160 << 10), "{received} bytes");
     for watch in &mut watches[1..3] {
         assert_eq!(read_tokens(watch).await, tokens);
     }
