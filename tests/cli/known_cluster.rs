@@ -32,7 +32,7 @@ async fn form(directory: &Path, ports: &Cluster, data: &str) -> (Process, Run) {
     (node, status.await)
 }
 
-async fn only_the_option_pins_a_command_with_a_directory(directory: &Path) {
+async fn a_directory_ignores_a_variable_for_another_cluster(directory: &Path) {
     let start = format!("export FENCEPOST_CLUSTER_ID={}", "1".repeat(32));
     let cases = [
         ("fencepost cluster status --dir .", 0, "led by node"),
@@ -85,7 +85,7 @@ async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
     assert_eq!((status.code, warning), (Some(0), None));
     assert_says(&run(path, "cluster bundle").await, 0, id.trim());
     expect(path, "", &[(AS_APP, 0, "held")]).await;
-    only_the_option_pins_a_command_with_a_directory(path).await;
+    a_directory_ignores_a_variable_for_another_cluster(path).await;
 
     drop(first);
     let (_second, status) = form(path, &ports, "second").await;
@@ -94,6 +94,11 @@ async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
     let steps = [
         (AS_APP, 125, "Pinned applications"),
         (". ./app.env; . ./ops.env; fencepost whoami", 0, "ops"),
+        (
+            ". ./app.env; fencepost cluster status --dir .",
+            2,
+            "may answer",
+        ),
         (accept, 0, ""),
         (&format!("fencepost {STATUS}"), 3, "app.env pins cluster"),
         (

@@ -44,7 +44,7 @@ docs/repairing-a-cluster.md has the steps for each change."
 pub(crate) struct Args {
     #[command(subcommand)]
     command: Command,
-    /// The directory of `cluster init`. Commands that call the cluster use its nodes and its operator, instead of --endpoints, your credentials and FENCEPOST_CLUSTER_ID
+    /// The directory of `cluster init`. Commands that call the cluster use its nodes and its operator, instead of --endpoints and your credentials. They ignore a FENCEPOST_CLUSTER_ID of another cluster
     #[cfg(feature = "node")]
     #[arg(long, global = true, value_name = "DIR")]
     dir: Option<std::path::PathBuf>,

@@ -66,10 +66,10 @@ impl Directory {
             cert: Some(self.path.join("ops.pem")),
             key: Some(self.path.join("ops-key.pem")),
             access_token_file: None,
-            // The variable belongs to the endpoints that this replaces.
+            // The variable belongs to the endpoints that this replaces, unless it names this very cluster.
             cluster_id: options
                 .cluster_id
-                .filter(|_| options.is_cluster_id_explicit),
+                .filter(|id| options.is_cluster_id_explicit || self.known_cluster() == Some(*id)),
             ..*options
         }
     }

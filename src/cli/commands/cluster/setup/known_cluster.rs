@@ -31,7 +31,7 @@ impl Directory {
         self.path.join(CLUSTER_ID).exists()
     }
 
-    fn known_cluster(&self) -> Option<ClusterId> {
+    pub(super) fn known_cluster(&self) -> Option<ClusterId> {
         let text = read_text(&self.path.join(CLUSTER_ID)).ok()?;
         text.trim().parse().ok()
     }
