@@ -1,8 +1,6 @@
 //! `fencepost hold` with a command that is stopped or hangs: the warning, and the arguments of the maximum hold.
 //! Also the advice after the cluster has frozen.
 
-use std::sync::Arc;
-
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::{
     fake::{Action, FakeNode},
@@ -10,7 +8,6 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 use rustix::process::Signal;
-use tokio::sync::Notify;
 
 use crate::holding::{expect_code, hold, node};
 
@@ -116,22 +113,22 @@ fn assert_failure_precedes_advice(printed: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_message_names_a_renewal_that_failed_after_sigterm() {
-    let (answer, files) = (Arc::new(Notify::new()), tempfile::tempdir().unwrap());
-    let signal = Arc::clone(&answer);
-    let node = FakeNode::start(move |call, earlier| match (call, earlier) {
-        ("renew", 0) => Action::After(Arc::clone(&signal), Box::new(failed_renewal())),
-        ("renew", _) => failed_renewal(),
-        _ => Action::Answer,
-    })
-    .await;
+    let node = FakeNode::start_with("renew", || Action::NoAnswer).await;
+    let files = tempfile::tempdir().unwrap();
     let finished = files.path().join("finished");
     let script = "trap '' TERM; until [ -e $1 ]; do sleep 0.05; done";
     let options = ["--ttl", "9s", "--grace", "4400ms"];
     let mut running = hold(&node, &options, script, &finished);
     running.wait_for("terminating the command");
-    answer.notify_one();
-    eventually("the renewal is repeated", TIMEOUT, async || {
-        (node.count("renew") > 2).then_some(())
+    node.configure(|node| {
+        node.script = Box::new(|call, _| match call {
+            "renew" => failed_renewal(),
+            _ => Action::Answer,
+        });
+    });
+    let unanswered = node.count("renew");
+    eventually("a renewal has failed", TIMEOUT, async || {
+        (node.count("renew") > unanswered + 1).then_some(())
     })
     .await;
     std::fs::write(&finished, "").unwrap();
