@@ -96,12 +96,16 @@ func (c *knownCluster) observe(header *pb.ResponseHeader) error {
 	return nil
 }
 
-// noteOrigin records whether a node belongs to another cluster than the pinned one.
+// noteOrigin records whether a node belongs to another cluster than the pinned one, and then replaces its connection.
 func (c *knownCluster) noteOrigin(n *node, header *pb.ResponseHeader) {
 	if id := header.GetClusterId(); id == c.pinned {
 		n.foreignID.Store(nil)
 	} else if c.pinned != "" && id != "" {
 		n.foreignID.Store(pointerTo(id))
+		// A corrected proxy or load balancer sends only new connections to the pinned cluster.
+		if n.redialedAt.markUnlessWithin(conflictCheckInterval) {
+			n.replaceConnection(false)
+		}
 	}
 }
 

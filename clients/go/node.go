@@ -30,6 +30,7 @@ type node struct {
 	urgency           chan struct{}          // has a value if an urgent attempt has begun since the race last looked
 	foreignID         atomic.Pointer[string] // nil unless its last response was from another cluster than the pinned one
 	originAskedAt     recent                 // when new work last asked whether that is still so
+	redialedAt        recent                 // when such a response last replaced the connection
 
 	// The client uses a node that it has learned from the members only while it is approved.
 	isLearned  bool
@@ -57,8 +58,11 @@ func (n *node) close() {
 	_ = conn.Close() // Fails only if it is closed already.
 }
 
-// reconnect replaces the connection. The old one closes when its calls have finished.
-func (n *node) reconnect() {
+func (n *node) reconnect() { n.replaceConnection(true) }
+
+// replaceConnection closes the old connection when its calls have finished. Unless isEager, the next attempt opens
+// the new one.
+func (n *node) replaceConnection(isEager bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -69,7 +73,7 @@ func (n *node) reconnect() {
 	if err != nil {
 		return // gRPC checks only the address and the options, which it has accepted before.
 	}
-	if old.GetState() != connectivity.Idle {
+	if isEager && old.GetState() != connectivity.Idle {
 		fresh.Connect() // While idle, even a dead node would count as usable.
 	}
 	n.connection = fresh

@@ -221,6 +221,7 @@ export class KnownCluster {
       throw new StatusError(this.withAdvice(`${node.label} belongs to cluster ${clusterId}`), status.UNAVAILABLE);
     }
     if (this.requiredId) node.foreignId = clusterId === this.requiredId ? undefined : clusterId;
+    if (node.foreignId !== undefined) node.retireForeignConnection();
   }
 
   #compareLate(late: NodeStatus, earlier: NodeStatus[]): void {

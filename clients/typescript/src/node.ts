@@ -15,6 +15,8 @@ import { isRetryable, isTimeout, OldCredentialsError, StatusError, withEffect } 
 import type { Method } from "./transport.js";
 
 const PROBE_PAUSE_MS = 500;
+/** The least time between two connections that are retired because they lead to another cluster. */
+const FOREIGN_PAUSE_MS = 1000;
 const ACCESS_CODES = [status.UNAUTHENTICATED, status.PERMISSION_DENIED];
 const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.enable_retries": 0,
@@ -63,6 +65,7 @@ export class Node {
   readonly adaptiveTimeout = new AdaptiveTimeout();
   readonly #streamPause = new StreamPause();
   readonly #reconnectPause = new ReconnectPause();
+  #foreignRetiredAt = -Infinity;
   /** The last is the newest. The others are retired, but may still have calls. */
   #connections: Connection[] = [];
   readonly #probes = new Set<Probe>();
@@ -119,6 +122,13 @@ export class Node {
 
   retireIfSilentSince(sinceMs: number, isNewWork: boolean): void {
     this.#connections.at(-1)?.retireIfSilentSince(sinceMs, isNewWork);
+  }
+
+  /** A corrected proxy or load balancer sends only new connections to the required cluster. */
+  retireForeignConnection(): void {
+    if (nowMs() - this.#foreignRetiredAt < FOREIGN_PAUSE_MS) return;
+    this.#foreignRetiredAt = nowMs();
+    this.#connections.at(-1)?.retire();
   }
 
   close(): void {

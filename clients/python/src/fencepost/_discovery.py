@@ -60,6 +60,8 @@ class KnownCluster:
         But any cluster may have taken over an outdated address, so that is no conflict.
         """
         node.is_foreign = bool(self._required_id) and header.cluster_id != self._required_id
+        if node.is_foreign:
+            node.retire_foreign_connection()
         if header.cluster_id != self.cluster_id:
             if not is_outdated:
                 self._strangers[node] = header.cluster_id

@@ -28,6 +28,8 @@ _SLOW_SECONDS_MAX = 5.0
 _BALANCED_SECONDS = 60.0
 # How long new work waits for the first response on a connection. A busy node accepts it late.
 _HANDSHAKE_SECONDS = 5.0
+# The least time between two connections that are retired because they lead to another cluster.
+_FOREIGN_PAUSE_SECONDS = 1.0
 
 # Streams that were reset, proxies, and other servers at an outdated address give these codes.
 _TRANSPORT_CODES = (
@@ -213,6 +215,7 @@ class Node:
         self.is_learned = False
         self.timeout = AdaptiveTimeout()
         self._reconnect_pause = ReconnectPause()
+        self._foreign_retired_at = -math.inf
         self._connect = connect
         # The last one is in use.
         self.connections = [connect(self)]
@@ -244,6 +247,13 @@ class Node:
         if is_urgent or not (is_paused or connection.may_be_in_handshake()):
             connection.retire()
             self._reconnect_pause.begin()
+
+    def retire_foreign_connection(self) -> None:
+        """A corrected proxy or load balancer sends only new connections to the required cluster."""
+        now = _clock.monotonic()
+        if now >= self._foreign_retired_at + _FOREIGN_PAUSE_SECONDS:
+            self._foreign_retired_at = now
+            self.connections[-1].retire()
 
     def use(self, credentials: Credentials) -> None:
         """Sets the credentials of new attempts. Only new TLS files need a new connection."""

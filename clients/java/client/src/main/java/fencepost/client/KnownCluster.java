@@ -62,6 +62,9 @@ final class KnownCluster {
   void noteOrigin(Node node, ResponseHeader header) {
     if (requiredId != null && !header.getClusterId().isEmpty()) {
       node.isForeign = !isRequired(header);
+      if (node.isForeign) {
+        node.suspectForeignConnection();
+      }
     }
   }
 

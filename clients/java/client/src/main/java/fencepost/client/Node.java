@@ -37,6 +37,8 @@ final class Node {
   private final List<Connection> replaced = new CopyOnWriteArrayList<>();
 
   private final ReconnectLimit newWorkReconnects;
+  private final RateLimit foreignReconnects = new RateLimit(KnownCluster.CONFLICT_MS);
+  private volatile boolean hasForeignConnection;
   private volatile Connection current;
   private Deadline reconnect = Deadline.after(0);
   private boolean closed;
@@ -58,9 +60,10 @@ final class Node {
     boolean failed = current.state() == ConnectivityState.TRANSIENT_FAILURE;
     boolean isSuspect =
         current.isSuspect() || (current.isSuspectForNewWork() && newWorkReconnects.allows());
-    boolean mustReconnect = (failed || isSuspect) && reconnect.hasPassed();
+    boolean mustReconnect = (failed || isSuspect || hasForeignConnection) && reconnect.hasPassed();
     if (!closed && (mustReconnect || current.hasOldCredentials())) {
       reconnect = Deadline.after(RECONNECT_MS);
+      hasForeignConnection = false;
       if (isSuspect) {
         newWorkReconnects.noteConnection();
       }
@@ -82,6 +85,13 @@ final class Node {
 
   void suspectIfSilentSince(long nanos, boolean forNewWork) {
     current.suspectIfSilentSince(nanos, forNewWork);
+  }
+
+  /** A corrected proxy or load balancer sends only new connections to the required cluster. */
+  void suspectForeignConnection() {
+    if (foreignReconnects.allows()) {
+      hasForeignConnection = true;
+    }
   }
 
   /** Returns whether the node has just completed a call, and so is at worst slow. */
