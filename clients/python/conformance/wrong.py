@@ -42,9 +42,11 @@ def read_before_acquire() -> None:
                 self.early = await super()._read_other_side(calls, lambda: self._read_budget(calls))
                 return await super()._take_own_side(services)
 
-            async def _read_other_side(self, calls: Calls, budget: Callable[[], Budget]) -> Listing:
+            async def _read_other_side(
+                self, calls: Calls, budget: Callable[[], Budget], after_token: int = 0
+            ) -> Listing:
                 early, self.early = self.early, None
-                return early or await super()._read_other_side(calls, budget)
+                return early or await super()._read_other_side(calls, budget, after_token)
 
         return EarlyReader
 
