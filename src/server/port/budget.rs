@@ -59,7 +59,8 @@ impl Budget {
         }))
     }
 
-    fn is_low(&self) -> bool {
+    /// Returns whether more than half of the shared bytes are in use.
+    pub(super) fn is_low(&self) -> bool {
         self.0.held.load(Ordering::Relaxed) > self.0.limits.shared_bytes / 2
     }
 }

@@ -152,7 +152,8 @@ impl FrameTracker {
 #[derive(Debug)]
 pub(super) struct ResetTable {
     budget: ConnectionBudget,
-    /// The share of this connection in the [`table_budget`].
+    /// The [`table_budget`], and the share of this connection in it.
+    tables: Budget,
     share: ConnectionBudget,
     entries_max: usize,
     /// Resets are counted in periods of [`REMEMBERED_FOR`], so the last two include all that h2 remembers.
@@ -166,6 +167,7 @@ impl ResetTable {
     pub(super) fn new(budget: ConnectionBudget, tables: &Budget, streams_max: u32) -> Self {
         ResetTable {
             budget,
+            tables: tables.clone(),
             share: tables.connection(),
             entries_max: (streams_max as usize).saturating_mul(REMEMBERED_PER_STREAM),
             period_began: clock::now(),
@@ -189,7 +191,9 @@ impl ResetTable {
         if more == 0 {
             return Ok(());
         }
-        if self.budget.has_only_own() || !self.share.has_room(more, true) {
+        // A burst with a wrong access token gets its errors, but unknown callers must leave room for the known ones.
+        let must_yield = self.budget.has_only_own() && self.tables.is_low();
+        if must_yield || !self.share.has_room(more, true) {
             tracing::warn!(
                 resets = entries,
                 "closed a connection, because there is no memory to remember its refused calls"
@@ -264,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn only_other_tables_limit_that_of_a_known_caller() {
+    fn only_other_tables_limit_a_table_and_unknown_callers_yield() {
         let (budget, tables) = (Budget::new(LIMITS), table_budget(LIMITS));
         budget.connection().reserve(LIMITS.shared_bytes);
         let new_table = || ResetTable::new(budget.connection(), &tables, 4_096);
@@ -273,9 +277,9 @@ mod tests {
         first.add(FREE_ENTRIES + 500, now).unwrap();
         first.add(1, now).unwrap_err();
         unknown.budget.limit_to_own();
-        unknown.add(FREE_ENTRIES, now).unwrap();
+        unknown.add(FREE_ENTRIES + 100, now).unwrap();
         unknown.add(1, now).unwrap_err();
-        second.add(FREE_ENTRIES + 250, now).unwrap();
+        second.add(FREE_ENTRIES + 200, now).unwrap();
         second.add(1, now).unwrap_err();
     }
 }
