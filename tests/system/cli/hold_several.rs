@@ -60,7 +60,7 @@ async fn wrong_arguments_are_refused_before_anything_is_acquired() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_has_only_the_variables_of_the_innermost_hold() {
+async fn the_usual_variables_are_those_of_the_innermost_hold() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
     let single = ["ISSUER", "RESOURCE", "SEQUENCER", "TOKEN"];
     for (outer, inner, expected) in [
@@ -80,6 +80,7 @@ async fn a_command_has_only_the_variables_of_the_innermost_hold() {
             .collect();
         names.retain(|name| *name != "HOLD");
         names.sort_unstable();
+        let expected = [&["ALL_LEASES"], expected].concat();
         assert_eq!(names, expected, "{inner} below {outer}");
     }
 }
