@@ -28,20 +28,20 @@ inputs() {
     case "$1" in
     go) files "${library[@]}" 'benches/*.go' ;;
     java) files "${library[@]}" benches/zones/java ;;
-    python) files "${library[@]}" benches/zones deploy/{set-home,releasing/home} 'tests/deploy/*.py' tests/json-api ;;
+    python) files "${library[@]}" benches/zones tools/{set-home,releasing/home} 'tests/deploy/*.py' tests/integrations/json-api ;;
     typescript) files "${library[@]}" ;;
     conformance) files .ci/{clients,steps/{clients,tests}.sh} clients ':!*.md' proto tests/{cluster/fixture.rs,support,system/cluster} ;;
     guards) files "${guard_test[@]}" tests/{guards,compatibility/releases} docs/guards ;;
-    probe) files "${guard_test[@]}" src/probe tests/probe tests/system/probe ;;
-    page) files .ci/ui src/cli/commands/ui/page tests/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
-    payment) files .ci/steps/guards.sh "${python_tools[@]}" clients/python/src examples/recipes tests/recipes clients/go ;;
+    probe) files "${guard_test[@]}" src/probe tests/system/probe ;;
+    page) files .ci/ui src/cli/commands/ui/page tests/integrations/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
+    payment) files .ci/steps/guards.sh "${python_tools[@]}" clients/python/src examples/recipes tests/integrations/recipes clients/go ;;
     alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/{alerts-test.yaml,dashboard} ;;
     chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh,render} docs/kubernetes.md ;;
     logrotate) files "${deploy_test[@]}" deploy/{logrotate,three-nodes.toml} tests/deploy/logrotate ;;
-    publish) files .ci/publish "${python_tools[@]}" deploy/{publish,releasing} tests/rehearsal ;;
-    openapi) files .ci/steps/json-api.sh proto tests/json-api tests/deploy/common.sh ;;
-    generated) files proto/fencepost src/{proto,server}/generated tests/{generator,side} ;;
-    benches) files .ci/steps/lints.sh clippy.toml benches src/{client,core,proto} clients/go tests/{generator,side} '*/rust_driver.rs' ;;
+    publish) files .ci/publish "${python_tools[@]}" tools/{publish,releasing,rehearsal} ;;
+    openapi) files .ci/steps/json-api.sh proto tests/integrations/json-api tests/deploy/common.sh ;;
+    generated) files proto/fencepost src/{proto,server}/generated tools/{generator,second-workspace} ;;
+    benches) files .ci/steps/lints.sh clippy.toml benches src/{client,core,proto} clients/go tools/{generator,second-workspace} '*/rust_driver.rs' ;;
     client_apis) files .ci/clients clients proto/fencepost/v1 ':!*.md' ':!*_test.go' ':!clients/*/tests*' ;;
     rust_api)
         files .ci/{rust-api,declarations.awk,clients/releases.sh} Cargo.toml 'src/*/Cargo.toml' || return

@@ -8,7 +8,7 @@ RUN cargo build --locked --release --bin fencepost
 # A clone from Windows has no executable bits.
 RUN bash deploy/image-root target/release/fencepost /image && mkdir /data
 
-# deploy/releasing/parts/image.json has the same settings, for the image of a release.
+# tools/releasing/parts/image.json has the same settings, for the image of a release.
 FROM scratch
 COPY --from=build /image /
 # A new volume gets the owner of this directory.

@@ -3,7 +3,7 @@
 # FENCEPOST_JOIN to "true" and apply the file again, so that pods with empty volumes cannot form a second cluster.
 # Apply a change only while all pods are ready: Kubernetes restarts them even if that stops a majority.
 #
-# tests/deploy/render generates this file from the chart in deploy/helm.
+# tools/render-chart generates this file from the chart in deploy/helm.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -57,7 +57,7 @@ step_client_apis() {
 
 # The Rust client and its example listener under OpenTelemetry. A separate package, so that no other build compiles OpenTelemetry.
 step_opentelemetry() {
-    local package=(--locked --manifest-path tests/opentelemetry/Cargo.toml --target-dir target)
+    local package=(--locked --manifest-path tests/integrations/opentelemetry/Cargo.toml --target-dir target)
     cargo clippy "${package[@]}" --all-targets -- -D warnings
     cargo test "${package[@]}"
 }

@@ -7,7 +7,7 @@ readonly fuzz_targets="commands snapshots journal runs identity sequencer header
 # stable Rust is enough.
 step_fuzz() {
     from_apt c++ g++
-    local package=(--locked --manifest-path tests/fuzz/Cargo.toml --target-dir target/fuzz --example fuzz)
+    local package=(--locked --manifest-path tests/parsers/fuzz/Cargo.toml --target-dir target/fuzz --example fuzz)
     cargo clippy "${package[@]}" -- -D warnings
     local flags=(
         -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-{level=4,inline-8bit-counters,pc-table,trace-compares}
@@ -27,7 +27,7 @@ fuzz_target() {
     local corpus="target/fuzz/corpus/$1" log="target/fuzz/$1.log"
     mkdir -p "$corpus"
     FENCEPOST_FUZZ_TARGET="$1" FENCEPOST_FUZZ_CORPUS="$corpus" "target/fuzz/$(rustc --print host-tuple)/no-lto/examples/fuzz" "$corpus" \
-        -dict=tests/fuzz/dictionary.txt -artifact_prefix="$corpus/" \
+        -dict=tests/parsers/fuzz/dictionary.txt -artifact_prefix="$corpus/" \
         -max_total_time="${FENCEPOST_FUZZ_SECS:-300}" -max_len=20000 -timeout=10 2>"$log" || {
         grep -v '^#[0-9]' "$log" | tail -n 40
         return 1

@@ -4,11 +4,11 @@
 # The recipes of docs/guards/unfenced-calls.md and outages.md, with clusters in memory. Also lints the other recipes in Python.
 step_payment() {
     local python="$PWD/target/payment-recipe"
-    install_python_client "$python" -c "$PWD/tests/recipes/gevent.txt" mypy ruff celery-types types-gevent
-    lint_python_recipes "$python" examples/recipes tests/recipes/*.py
-    "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{gevent_hold,leader,payment}.py tests/recipes/*.py
+    install_python_client "$python" -c "$PWD/tests/integrations/recipes/gevent.txt" mypy ruff celery-types types-gevent
+    lint_python_recipes "$python" examples/recipes tests/integrations/recipes/*.py
+    "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{gevent_hold,leader,payment}.py tests/integrations/recipes/*.py
     PYTHONPATH=examples/recipes "$python/bin/python" -B -m pytest --quiet -p no:cacheprovider \
-        tests/recipes/test_{leader_in_memory,payment}.py
+        tests/integrations/recipes/test_{leader_in_memory,payment}.py
     # With this constraint, the compiler and vet refuse whatever the client's oldest Go lacks.
     diff <(sed -En 's|^go (1\.[0-9]+).*|//go:build go\1|p' clients/go/go.mod) <(head -1 clients/go/examples/leader/leader.go)
     go_examples vet ./leader
@@ -37,14 +37,14 @@ step_recipes() {
     local python="$PWD/target/redis-recipe"
     install_python_recipe "$python" redis_fenced.py tests/guards/redis-py.txt
     local packages="$tools/recipes"
-    if ! cmp -s tests/recipes/package-lock.json "$packages/node_modules/.installed-lock"; then
-        install -D -m 644 -t "$packages" tests/recipes/package{,-lock}.json
+    if ! cmp -s tests/integrations/recipes/package-lock.json "$packages/node_modules/.installed-lock"; then
+        install -D -m 644 -t "$packages" tests/integrations/recipes/package{,-lock}.json
         (cd "$packages" && npm ci --ignore-scripts --no-audit --no-fund && cp package-lock.json node_modules/.installed-lock)
     fi
     local leaders="$PWD/target/leader-recipe"
-    install_python_client "$leaders" -r "$PWD/tests/recipes/gevent.txt"
+    install_python_client "$leaders" -r "$PWD/tests/integrations/recipes/gevent.txt"
     go_examples build -ldflags=-w -o "$leaders/bin/go-leader" ./leader
-    FENCEPOST_BINARY="$(debug_binary)" tests/recipes/run "$packages" "$python" "$leaders"
+    FENCEPOST_BINARY="$(debug_binary)" tests/integrations/recipes/run "$packages" "$python" "$leaders"
 }
 
 # install_python_recipe DIRECTORY RECIPE REQUIREMENTS: creates an environment, and copies the recipe into it.
@@ -133,8 +133,8 @@ with_server() (
 step_s3() {
     from_conda minio-server=2025.01.20.14.49.07 minio
     local python="$PWD/target/s3-recipe"
-    install_python_recipe "$python" s3_fenced.py tests/s3/requirements.txt
-    local package=(--locked --manifest-path tests/s3/Cargo.toml --target-dir target/s3)
+    install_python_recipe "$python" s3_fenced.py tests/integrations/s3/requirements.txt
+    local package=(--locked --manifest-path tests/integrations/s3/Cargo.toml --target-dir target/s3)
     cargo clippy "${package[@]}" --all-targets -- -D warnings
     FENCEPOST_TEST_BOTO3="$python" NO_PROXY=127.0.0.1 cargo test "${package[@]}" -- --test-threads 1
 }

@@ -14,9 +14,9 @@ step_openapi_long() {
 
 check_description() {
     local environment="$PWD/target/schemathesis"
-    .ci/clients/python environment "$environment" -r "$PWD/tests/json-api/requirements.txt"
-    FENCEPOST_BINARY="$(debug_binary)" tests/json-api/description "$environment/bin" "$1"
-    FENCEPOST_BINARY="$(debug_binary)" tests/json-api/protocols "$environment/bin/python"
+    .ci/clients/python environment "$environment" -r "$PWD/tests/integrations/json-api/requirements.txt"
+    FENCEPOST_BINARY="$(debug_binary)" tests/integrations/json-api/description "$environment/bin" "$1"
+    FENCEPOST_BINARY="$(debug_binary)" tests/integrations/json-api/protocols "$environment/bin/python"
 }
 
 # The examples of docs/locks-over-http.md.
@@ -28,6 +28,6 @@ step_http_examples() {
     local packages="$tools/undici-$undici_version"
     [[ -d "$packages/node_modules/undici" ]] ||
         npm install --silent --ignore-scripts --no-audit --no-fund --prefix "$packages" "undici@$undici_version"
-    FENCEPOST_BINARY="$(debug_binary)" tests/json-api/examples "$packages"
-    FENCEPOST_BINARY="$(debug_binary)" tests/json-api/proxies
+    FENCEPOST_BINARY="$(debug_binary)" tests/integrations/json-api/examples "$packages"
+    FENCEPOST_BINARY="$(debug_binary)" tests/integrations/json-api/proxies
 }

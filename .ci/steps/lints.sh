@@ -13,11 +13,11 @@ step_clippy() {
 
 # The second workspace, without a build: its format, and that its lock file is complete and has the product's versions.
 step_side() {
-    local advice="update tests/side/Cargo.lock as tests/side/Cargo.toml says" different
-    cargo fmt --all --check --manifest-path tests/side/Cargo.toml
-    different="$(join <(locked_crates Cargo.lock) <(locked_crates tests/side/Cargo.lock) |
-        awk '$2 != $3 { print $1 ": the product has " $2 ", tests/side has " $3 }')"
-    if [[ -n "$different" ]] || ! cargo update --quiet --locked --workspace --manifest-path tests/side/Cargo.toml; then
+    local advice="update tools/second-workspace/Cargo.lock as tools/second-workspace/Cargo.toml says" different
+    cargo fmt --all --check --manifest-path tools/second-workspace/Cargo.toml
+    different="$(join <(locked_crates Cargo.lock) <(locked_crates tools/second-workspace/Cargo.lock) |
+        awk '$2 != $3 { print $1 ": the product has " $2 ", tools/second-workspace has " $3 }')"
+    if [[ -n "$different" ]] || ! cargo update --quiet --locked --workspace --manifest-path tools/second-workspace/Cargo.toml; then
         printf '%s\n' "$different" "$advice" >&2
         return 1
     fi
@@ -35,8 +35,8 @@ locked_crates() {
 step_benches() {
     install_protoc # etcd's client generates its code with it
     # Together, they check shared dependencies once. In target/debug, cargo's lock would block the steps that run meanwhile.
-    cargo clippy --locked --manifest-path tests/side/Cargo.toml -p fencepost-peers -p fencepost-driver -p fencepost-generator \
-        --target-dir target/side --all-targets -- -D warnings
+    cargo clippy --locked --manifest-path tools/second-workspace/Cargo.toml -p fencepost-peers -p fencepost-driver -p fencepost-generator \
+        --target-dir target/second-workspace --all-targets -- -D warnings
     .ci/clients/go etcd
     .ci/clients/go zones
 }
@@ -48,7 +48,7 @@ step_protos() {
 }
 
 step_generated() {
-    counted cargo test --locked --manifest-path tests/generator/Cargo.toml --target-dir target/side
+    counted cargo test --locked --manifest-path tools/generator/Cargo.toml --target-dir target/second-workspace
 }
 
 # With the examples, dependencies have the same features as for clippy, and are not checked again.

@@ -7,5 +7,5 @@ step_migrations() {
     ruby -r rails -r active_record -r pg -e '' 2>/dev/null || apt_install ruby ruby-activerecord ruby-pg ruby-railties
     [[ "$(goose --version 2>/dev/null)" == *"$goose" ]] ||
         GOBIN="$tools/bin" go install -tags "$only_postgres" "github.com/pressly/goose/v3/cmd/goose@$goose"
-    FENCEPOST_BINARY="$(debug_binary)" tests/migrations/run
+    FENCEPOST_BINARY="$(debug_binary)" tests/integrations/migrations/run
 }

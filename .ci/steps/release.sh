@@ -23,12 +23,12 @@ step_release() {
     from_apt qemu-aarch64 qemu-user
     from_apt skopeo skopeo
     build_release
-    tests/rehearsal/run "$FENCEPOST_RELEASE"
+    tools/rehearsal/run "$FENCEPOST_RELEASE"
 }
 
 step_reproducible() {
     build_release
-    tests/rehearsal/reproducible "$FENCEPOST_RELEASE"
+    tools/rehearsal/reproducible "$FENCEPOST_RELEASE"
 }
 
 # The steps share one release of the present commit.

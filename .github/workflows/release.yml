@@ -29,7 +29,7 @@ jobs:
           fetch-depth: 0 # with all tags
           persist-credentials: false
       - if: github.event_name == 'push'
-        run: deploy/check-tags "$GITHUB_REF_NAME"
+        run: tools/check-tags "$GITHUB_REF_NAME"
       - uses: ./.github/actions/prepare
       - run: deploy/release
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
@@ -57,7 +57,7 @@ jobs:
         with:
           name: release
           path: target/dist
-      - run: tests/rehearsal/macos target/dist
+      - run: tools/rehearsal/macos target/dist
 
   # It also runs without a tag, because the tags already publish the Go module.
   validate-maven:
@@ -75,7 +75,7 @@ jobs:
         with:
           name: release
           path: target/dist
-      - run: deploy/publish --validate maven
+      - run: tools/publish --validate maven
         env:
           MAVEN_CENTRAL_USERNAME: ${{ secrets.MAVEN_CENTRAL_USERNAME }}
           MAVEN_CENTRAL_PASSWORD: ${{ secrets.MAVEN_CENTRAL_PASSWORD }}
@@ -129,7 +129,7 @@ jobs:
       - id: crates
         if: env.HAS_CRATES_TOKEN != 'true'
         uses: rust-lang/crates-io-auth-action@c6f97d42243bad5fab37ca0427f495c86d5b1a18 # v1.0.5
-      - run: deploy/publish --dry-run crates pypi npm image chart github
+      - run: tools/publish --dry-run crates pypi npm image chart github
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN || steps.crates.outputs.token }}
           GH_TOKEN: ${{ github.token }}
@@ -162,7 +162,7 @@ jobs:
       - run: |
           # A missing secret arrives as an empty token.
           [[ -n "$UV_PUBLISH_TOKEN" ]] || unset UV_PUBLISH_TOKEN
-          deploy/publish crates pypi
+          tools/publish crates pypi
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN || steps.crates.outputs.token }}
           UV_PUBLISH_TOKEN: ${{ secrets.UV_PUBLISH_TOKEN }}
@@ -188,7 +188,7 @@ jobs:
         with:
           node-version: "24" # its npm can use trusted publishing
           package-manager-cache: false
-      - run: deploy/publish npm
+      - run: tools/publish npm
 
   image-chart:
     needs: crates-pypi
@@ -205,7 +205,7 @@ jobs:
         with:
           name: release
           path: target/dist
-      - run: deploy/publish image chart
+      - run: tools/publish image chart
         env:
           # The secrets are for a registry other than ghcr.io.
           OCI_USERNAME: ${{ secrets.OCI_USERNAME || github.actor }}
@@ -227,7 +227,7 @@ jobs:
         with:
           name: release
           path: target/dist
-      - run: deploy/publish maven
+      - run: tools/publish maven
         env:
           MAVEN_CENTRAL_USERNAME: ${{ secrets.MAVEN_CENTRAL_USERNAME }}
           MAVEN_CENTRAL_PASSWORD: ${{ secrets.MAVEN_CENTRAL_PASSWORD }}
@@ -248,6 +248,6 @@ jobs:
         with:
           name: release
           path: target/dist
-      - run: deploy/publish github
+      - run: tools/publish github
         env:
           GH_TOKEN: ${{ github.token }}

@@ -99,7 +99,7 @@
     </plugins>
   </build>
   <profiles>
-    <!-- For deploy/releasing/parts/jars. Maven Central requires Javadoc. -->
+    <!-- For tools/releasing/parts/jars. Maven Central requires Javadoc. -->
     <profile>
       <id>release</id>
       <build>

@@ -13,7 +13,7 @@
 //! the service as its `subject`. The other checks test the rules for headers and status codes. `generator` gives each
 //! check unused resources and tokens, `target` builds the requests from them, and `http_client` sends these.
 //!
-//! To add a check, add it to `CHECKS` in the file of its topic in `checks/`. In `tests/probe/services`, add the
+//! To add a check, add it to `CHECKS` in the file of its topic in `checks/`. In `tests/system/probe/services`, add the
 //! mistake that it finds, and test it in `tests/system/probe`.
 
 mod authorities;

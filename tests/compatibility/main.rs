@@ -9,6 +9,7 @@ mod interface;
 mod join;
 mod known_cluster;
 mod recorded_cluster;
+mod released_programs;
 mod shared_lock;
 mod shell;
 

@@ -1,5 +1,5 @@
 //! The properties of our parsers, each as a function of bytes. `main.rs` checks them with seeded mutations, and
-//! `tests/fuzz` with libFuzzer.
+//! `tests/parsers/fuzz` with libFuzzer.
 //!
 //! For any input, a parser does not panic and stays within its memory limit. If it accepts the input, the decoded value
 //! is encoded and decoded again, and must be the same.

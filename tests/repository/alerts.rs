@@ -11,7 +11,7 @@ const PAGE: &str = "docs/monitoring.md";
 
 /// These have the metrics of clients.
 const LISTENERS: [&str; 2] = [
-    "tests/opentelemetry/main.rs",
+    "tests/integrations/opentelemetry/main.rs",
     "clients/java/examples/src/main/java/fencepost/examples/MicrometerListener.java",
 ];
 

@@ -31,7 +31,10 @@ const WRITERS: [&str; 9] = [
 ];
 
 fn rust(tree: &Tree) -> impl Iterator<Item = &File> {
-    let files = tree.files_in(&["src/", "tests/", "benches/", "examples/"], ".rs");
+    let files = tree.files_in(
+        &["src/", "tests/", "benches/", "examples/", "tools/"],
+        ".rs",
+    );
     files.filter(|file| !file.path.contains("/generated/"))
 }
 
@@ -107,7 +110,7 @@ fn uncompiled_files(tree: &Tree) -> Vec<String> {
         known.contains(stem(&file.path)) || root || manifests.contains(&file.path)
     };
     let is_listed = |file: &&File| {
-        !file.path.starts_with("tests/")
+        !(file.path.starts_with("tests/") || file.path.starts_with("tools/"))
             || !file.path.ends_with("/main.rs")
             || manifests.contains(&file.path)
     };

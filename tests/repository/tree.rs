@@ -37,8 +37,8 @@ impl Tree {
     pub(crate) fn read_from(root: &Path) -> Self {
         let mut tree = Self::default();
         for name in [
-            "src", "tests", "benches", "examples", "docs", "deploy", "proto", "clients", ".ci",
-            ".github",
+            "src", "tests", "benches", "examples", "docs", "deploy", "proto", "clients", "tools",
+            ".ci", ".github",
         ] {
             tree.read_directory(root, &root.join(name));
         }

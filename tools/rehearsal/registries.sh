@@ -5,7 +5,7 @@
 
 readonly verdaccio_version=6.1.6
 servers=()
-# The whole environment of deploy/publish.
+# The whole environment of tools/publish.
 publish_variables=()
 
 free_port() {
@@ -60,7 +60,7 @@ start_mocks() {
     key="$("${gpg[@]}" --armor --export-secret-keys)"
     port="$(free_port)"
     mocks="http://127.0.0.1:$port"
-    start mocks env GNUPGHOME="$work/gpg" python3 -B tests/rehearsal/mocks/server.py "$port" "$OUTPUT"
+    start mocks env GNUPGHOME="$work/gpg" python3 -B tools/rehearsal/mocks/server.py "$port" "$OUTPUT"
     await mocks curl "$mocks"
     export CRATES_INDEX="$mocks/crates" MAVEN_REPOSITORY="$mocks/central/maven2" GITHUB_DOWNLOADS="$mocks/github/download"
     publish_variables+=(

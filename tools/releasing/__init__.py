@@ -1,1 +1,1 @@
-"""The code behind deploy/release, deploy/publish and deploy/set-home."""
+"""The code behind deploy/release, tools/publish and tools/set-home."""

@@ -1,6 +1,6 @@
 //! Methods, fields and enum values of the protocols for clients and between nodes.
 //!
-//! The list comes from the descriptors beside the generated code. `tests/generator` keeps both equal to `proto/`.
+//! The list comes from the descriptors beside the generated code. `tools/generator` keeps both equal to `proto/`.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
 //! A holder that freezes inside an SQL guard, with the timeouts of the manual. To the database, a future that is no
-//! longer polled is a paused process. `tests/migrations/test_frozen.py` has the pauses that sqlx cannot make.
+//! longer polled is a paused process. `tests/integrations/migrations/test_frozen.py` has the pauses that sqlx cannot make.
 
 #[cfg(feature = "system")]
 mod calls;

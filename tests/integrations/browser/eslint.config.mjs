@@ -2,7 +2,7 @@
 
 import { createRequire } from "node:module";
 
-const require = createRequire(new URL("../../clients/typescript/", import.meta.url));
+const require = createRequire(new URL("../../../clients/typescript/", import.meta.url));
 const { defineConfig } = require("eslint/config");
 
 export default defineConfig({
@@ -10,7 +10,7 @@ export default defineConfig({
   extends: [require("@eslint/js").configs.recommended, require("typescript-eslint").configs.recommendedTypeChecked],
   languageOptions: {
     parserOptions: {
-      project: ["../../src/cli/commands/ui/page/tsconfig.json", "tsconfig.json"],
+      project: ["../../../src/cli/commands/ui/page/tsconfig.json", "tsconfig.json"],
       tsconfigRootDir: import.meta.dirname,
     },
   },

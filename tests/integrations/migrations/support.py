@@ -7,13 +7,13 @@ import psycopg
 import pytest
 
 HERE = Path(__file__).parent
-RECIPES = HERE.parents[1] / "examples/recipes"
+RECIPES = HERE.parents[2] / "examples/recipes"
 ACCOUNTS = "CREATE TABLE accounts (id int PRIMARY KEY, balance int, cents int);"
 
 
 def recipe(text, page="docs/guards/required-fence-recipes.md"):
     """Returns the page's only block of code that contains the text."""
-    blocks = re.findall(r"^```\w[^\n]*\n(.*?)^```", (HERE.parents[1] / page).read_text(), re.M | re.S)
+    blocks = re.findall(r"^```\w[^\n]*\n(.*?)^```", (HERE.parents[2] / page).read_text(), re.M | re.S)
     (block,) = (block for block in blocks if text in block)
     return block
 

@@ -213,7 +213,7 @@ def results(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     """Runs the cases of all selected tests."""
     programs = {
         "go": Program([os.environ["FENCEPOST_TEST_GO_LEADER"]], "s"),
-        "python": Program([sys.executable, str(Path(__file__).parents[2] / "examples/recipes/leader.py")], ""),
+        "python": Program([sys.executable, str(Path(__file__).parents[3] / "examples/recipes/leader.py")], ""),
     }
     tests = [item for item in request.session.items if isinstance(item, pytest.Function) and item.function is test_recipe]
     runs: list[Any] = [(test.callspec.params["case"], test.callspec.params["language"]) for test in tests]

@@ -221,7 +221,7 @@ async fn the_recipe_passes_its_own_tests() {
 
 #[tokio::test]
 async fn the_guard_writes_the_test_vectors() {
-    let page = include_str!("../../docs/guards/objects.md");
+    let page = include_str!("../../../docs/guards/objects.md");
     let rows: Vec<_> = page.lines().filter(|row| row.starts_with("| `")).collect();
     assert!(rows.len() >= 2);
     with_server(async |address| {

@@ -1,4 +1,4 @@
-//! Writes what the clients saw as JSON lines, for the checker in `tests/porcupine`. Times are nanoseconds.
+//! Writes what the clients saw as JSON lines, for the checker in `tests/system/porcupine`. Times are nanoseconds.
 
 use std::{
     env,

@@ -10,7 +10,7 @@ use std::{
 use fencepost_testing::{ports, process::Process, python, scratch, waiting::block_until};
 use tempfile::TempDir;
 
-const SERVICES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../probe/services");
+const SERVICES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/probe/services");
 
 /// A running service. It stops when this is dropped.
 pub(crate) struct Service {

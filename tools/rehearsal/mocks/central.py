@@ -1,7 +1,7 @@
 """A mock of the Central Portal, and of the repository from which Maven installs.
 
 It checks signatures with the public keys in $GNUPGHOME. It accepts POMs without a home, because
-deploy/publish has its own check for that.
+tools/publish has its own check for that.
 """
 
 import base64

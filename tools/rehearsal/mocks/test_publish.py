@@ -1,4 +1,4 @@
-"""Tests deploy/publish with a small release and the mocks. All destinations are on loopback."""
+"""Tests tools/publish with a small release and the mocks. All destinations are on loopback."""
 
 import hashlib
 import io
@@ -24,7 +24,7 @@ from releasing.publishing.target import is_loopback
 
 from server import Server
 
-PUBLISH = Path(__file__).parents[3] / "deploy/publish"
+PUBLISH = Path(__file__).parents[3] / "tools/publish"
 HOME = "https://example.invalid/locks"
 MOCKED = ("maven", "crates", "github")
 # Each depends on the next, so the order of upload is the reverse of the alphabet.
@@ -294,10 +294,10 @@ def test_other_scripts_resume_with_downloaded_files(setup: Setup, tmp_path: Path
     setup.server.failures["github/assets"] = 1
     setup.publish(*MOCKED, status=1)
     checkout = tmp_path / "checkout"
-    shutil.copytree(PUBLISH.parent / "releasing", checkout / "deploy/releasing")
-    shutil.copy(PUBLISH, checkout / "deploy")
+    shutil.copytree(PUBLISH.parent / "releasing", checkout / "tools/releasing")
+    shutil.copy(PUBLISH, checkout / "tools")
     shutil.copytree(setup.release, checkout / "files", copy_function=shutil.copyfile)
-    command = ["deploy/publish", "--from", "files", *MOCKED]
+    command = ["tools/publish", "--from", "files", *MOCKED]
     subprocess.run(command, cwd=checkout, env=setup.environment, check=True)
     assert [page["draft"] for page in setup.server.github.releases] == [False]
 

@@ -1,1 +1,1 @@
-"""The parts of deploy/set-home. Each reads the present names from the manifests, so a later run can move the home again."""
+"""The parts of tools/set-home. Each reads the present names from the manifests, so a later run can move the home again."""

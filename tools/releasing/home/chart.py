@@ -6,7 +6,7 @@ from .files import Files, quoted
 from .names import Home
 
 _VALUES = "deploy/helm/values.yaml"
-_RENDERED = ["deploy/kubernetes.yaml", "tests/deploy/render"]
+_RENDERED = ["deploy/kubernetes.yaml", "tools/render-chart"]
 
 
 def rewrite(files: Files, home: Home) -> None:

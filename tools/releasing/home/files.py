@@ -15,8 +15,8 @@ _KEPT = (
     "tests/compatibility/releases/*",
     "CHANGELOG.md",
     "docs/releasing.md",
-    "deploy/releasing/home/*",
-    "deploy/set-home",
+    "tools/releasing/home/*",
+    "tools/set-home",
     ".ci/home",
 )
 
@@ -60,7 +60,7 @@ class Files:
         """Returns the first match, which must exist. `^` and `$` match at each line."""
         match = re.search(pattern, self[path], re.MULTILINE)
         if not match:
-            raise HomeError(f"{path} has no text that matches {pattern!r}; adapt deploy/releasing/home to this file")
+            raise HomeError(f"{path} has no text that matches {pattern!r}; adapt tools/releasing/home to this file")
         return match
 
     def replace_first(self, path: str, pattern: str, new: Replacement) -> None:

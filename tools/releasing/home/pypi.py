@@ -8,7 +8,7 @@ from .files import Files, quoted
 from .names import Home, Naming
 
 CLIENT = "clients/python/pyproject.toml"
-PROGRAM = "deploy/releasing/wheel/pyproject.toml"
+PROGRAM = "tools/releasing/wheel/pyproject.toml"
 
 NAMING = Naming(
     flag="--pypi",

@@ -4,7 +4,7 @@ from . import go, npm, pypi, rust
 from .files import Files
 from .names import Home
 
-_START = "<!-- deploy/set-home writes the text from here -->\n"
+_START = "<!-- tools/set-home writes the text from here -->\n"
 _END = "<!-- to here -->\n"
 
 
@@ -86,7 +86,7 @@ Or build it in the root of the repository:
 """,
     )
     _remove(files, "deploy/compose.yaml", " No registry has it.")
-    # deploy/publish puts the chart beside the image.
+    # tools/publish puts the chart beside the image.
     chart = f"oci://{home.image.rpartition('/')[0]}/charts/fencepost"
     _set_block(
         files,

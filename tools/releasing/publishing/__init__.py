@@ -1,1 +1,1 @@
-"""The code of deploy/publish: `command` runs the steps, and each registry has a module."""
+"""The code of tools/publish: `command` runs the steps, and each registry has a module."""

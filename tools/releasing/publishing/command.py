@@ -68,16 +68,16 @@ other destinations, and their defaults (set all variables of a target, or none):
   github  FENCEPOST_GITHUB_API        https://api.github.com/repos/OWNER/REPOSITORY
 
 examples:
-  deploy/publish --dry-run                  check everything, and list the uploads
-  deploy/publish --validate maven           let Maven Central check its files
-  deploy/publish                            upload everything
-  deploy/publish --from files image chart   upload a part of the release in ./files
+  tools/publish --dry-run                  check everything, and list the uploads
+  tools/publish --validate maven           let Maven Central check its files
+  tools/publish                            upload everything
+  tools/publish --from files image chart   upload a part of the release in ./files
 """
 
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="deploy/publish",
+        prog="tools/publish",
         description=DESCRIPTION,
         epilog=EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter,
@@ -98,7 +98,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--without-home",
         action="store_true",
-        help="accept a release from before deploy/set-home, if all destinations are on loopback",
+        help="accept a release from before tools/set-home, if all destinations are on loopback",
     )
     parser.add_argument(
         "--incomplete",
@@ -123,7 +123,7 @@ def check_home(target: Target, without_home: bool) -> None:
     if without_home:
         check_loopback(target, "--without-home")
     elif lacks := target.missing_home():
-        raise PublishError(f"the release has no home: {lacks}. Run deploy/set-home, and build again")
+        raise PublishError(f"the release has no home: {lacks}. Run tools/set-home, and build again")
 
 
 def prepare(arguments: argparse.Namespace, release: Release, scratch: Path) -> dict[str, Target]:
@@ -211,9 +211,9 @@ def main() -> int:
             publish(arguments, Path(scratch))
     except PublishError as error:
         sys.stdout.flush()
-        print(f"deploy/publish: {error}", file=sys.stderr)
+        print(f"tools/publish: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
-        print("deploy/publish: interrupted. To resume, run it again.", file=sys.stderr)
+        print("tools/publish: interrupted. To resume, run it again.", file=sys.stderr)
         return 130
     return 0

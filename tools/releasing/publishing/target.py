@@ -32,7 +32,7 @@ class Target(ABC):
 
     @abstractmethod
     def missing_home(self) -> str | None:
-        """Says which file lacks what deploy/set-home adds."""
+        """Says which file lacks what tools/set-home adds."""
 
     @abstractmethod
     def missing_needs(self) -> list[str]:

@@ -1,4 +1,4 @@
-// These tests use the cluster in memory and a fake clock. tests/recipes/test_leader.py runs the program.
+// These tests use the cluster in memory and a fake clock. tests/integrations/recipes/test_leader.py runs the program.
 package main
 
 import (

@@ -9,7 +9,7 @@ mod examples {
 #[test]
 fn the_copies_of_the_examples_are_unchanged() {
     assert_eq!(
-        crate::sha256(include_str!("examples/transfer.rs")),
+        super::sha256(include_str!("examples/transfer.rs")),
         "0779dd369a542a99be0f7b73bbf503cf6c05d5e2e416203220d502ccb7f4ce1c",
         "restore it with `git show 1d1e29c:examples/transfer.rs`"
     );

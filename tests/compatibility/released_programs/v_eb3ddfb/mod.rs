@@ -34,7 +34,7 @@ fn the_copies_of_the_examples_are_unchanged() {
         include_str!("examples/unfenced_payment.rs"),
     );
     assert_eq!(
-        crate::sha256(copies),
+        super::sha256(copies),
         "37ac38a494ceefdfc98fb4d59b12fe41a61dfcd47828b12024f6c92f587c43c4",
         "restore them with `git show eb3ddfb:examples/NAME.rs`"
     );

@@ -1,4 +1,4 @@
-//! `fencepost ui` over HTTP. The tests of the page itself are in `tests/browser`.
+//! `fencepost ui` over HTTP. The tests of the page itself are in `tests/integrations/browser`.
 
 mod admission;
 mod load;
