@@ -1,6 +1,6 @@
-//! The build script: adds the commit to `fencepost --version` in optimized builds.
+//! The build script: passes on the level of optimization, and adds the commit to `fencepost --version` in release builds.
 //!
-//! Other builds do not look for it, so that a commit does not compile the binary and its tests again.
+//! Other builds do not look for the commit, so that a commit does not compile the binary and its tests again.
 
 mod commit;
 
@@ -22,4 +22,6 @@ fn main() {
         "cargo::rustc-env=VERSION_SUFFIX={}",
         suffix.unwrap_or_default()
     );
+    let level = env::var("OPT_LEVEL").expect("Cargo sets it for build scripts");
+    println!("cargo::rustc-env=OPT_LEVEL={level}");
 }

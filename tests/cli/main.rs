@@ -52,6 +52,7 @@ mod tickets;
 mod typed_input;
 mod unknown_outcome;
 #[cfg(target_os = "linux")] // macOS has no /dev/full.
+mod unoptimized;
 mod unwritable_output;
 mod usage;
 mod watch;

@@ -23,7 +23,7 @@ use crate::os::umask::keep_files_private;
 use crate::os::unit;
 use crate::output::exit::{self, Failure};
 use crate::output::node::node_failure;
-use crate::output::{self, console};
+use crate::output::{self, console, unoptimized};
 
 /// Log lines and filters have this name, so it does not follow the path of the module.
 const LOG_TARGET: &str = "fencepost::serve";
@@ -162,6 +162,7 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
             .unwrap_or_default();
         let fails = args.strict && !of_unit.is_empty();
         console::warn([of_variables, config.warnings(), of_unit].concat())?;
+        unoptimized::warn();
         return match fails {
             true => Err(Failure::silent(exit::CONFIGURATION)),
             false => Ok(()),
@@ -170,6 +171,9 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     start_queued_logging(config.log_format, &config.log_level)
         .map_err(|error| Failure::new(exit::CONFIGURATION, error))?;
     for warning in of_variables {
+        tracing::warn!(target: LOG_TARGET, "{warning}");
+    }
+    if let Some(warning) = unoptimized::warning() {
         tracing::warn!(target: LOG_TARGET, "{warning}");
     }
     if !cfg!(target_os = "linux") {

@@ -18,6 +18,7 @@ pub(crate) mod json;
 #[cfg(feature = "node")]
 pub(crate) mod node;
 pub(crate) mod table;
+pub(crate) mod unoptimized;
 pub(crate) mod usage;
 
 /// The format of standard output. Errors go to standard error as text in both formats.

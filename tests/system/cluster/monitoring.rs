@@ -163,10 +163,11 @@ async fn each_lost_connection_logs_one_warning() {
     .await;
 }
 
-/// Waits until a node has logged exactly these warnings, apart from those of a new cluster and of a busy machine.
+/// Waits until a node has logged exactly these warnings, apart from those of its start and of a busy machine.
 async fn check_warnings(cluster: &Cluster, node: u64, expected: &[&str]) {
     let of_load = ["gap_ms=", "late_percent=", "round_trip_ms=", "sync_ms="];
-    let is_of_start = |line: &&str| line.contains("creating a new cluster");
+    let of_start = ["creating a new cluster", "this program is not optimized"];
+    let is_of_start = |line: &&str| of_start.iter().any(|text| line.contains(text));
     let warnings = || {
         let log = cluster.read_log(node);
         let lines = log

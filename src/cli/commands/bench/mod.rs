@@ -16,7 +16,7 @@ mod text;
 
 use fencepost_bench::calls::Operation;
 
-use crate::output::exit;
+use crate::output::{exit, unoptimized};
 use crate::session::{caller, connection};
 
 #[derive(Debug, clap::Args)]
@@ -78,6 +78,7 @@ enum Scenario {
 }
 
 pub(crate) fn run(args: &Args, options: &connection::Options) -> exit::CommandResult {
+    unoptimized::warn();
     let load = async {
         match &args.scenario {
             None => calls::run(Operation::AcquireRelease, &args.calls, options).await,

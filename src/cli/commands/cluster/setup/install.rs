@@ -17,7 +17,7 @@ use super::{changes, machine, start};
 use crate::certificates::files;
 use crate::os::unit::{self, User};
 use crate::output::exit::{self, Failure, REFUSED};
-use crate::output::{OutputFormat, console};
+use crate::output::{OutputFormat, console, unoptimized};
 use crate::text::{duration, time::utc};
 
 const LAST_BUNDLE: &str = "node/bundle.tar";
@@ -54,6 +54,7 @@ pub(crate) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> exit::CommandResult {
+    unoptimized::warn();
     let bundle = Bundle::read(&args.bundle)?;
     let user = machine::check_system()?;
     let present = read_all_installed()?;
