@@ -4,7 +4,7 @@
 # .ci/passed has a hash of the inputs with which each of these steps last passed. So the decision needs no base commit, and a
 # change cannot slip through between two runs: the step runs every time until `.ci/run --record` has stored its new hash.
 
-readonly conditional_steps=(go java python typescript conformance guards probe page payment alerts chart logrotate publish openapi generated benches client_apis rust_api)
+readonly conditional_steps=(go java python typescript conformance guards probe web_page_lints payment alerts chart logrotate publish openapi generated_code benchmark_lints client_apis rust_api)
 # Those of them that start a node.
 readonly server_steps=(conformance chart logrotate openapi)
 readonly passed=.ci/passed
@@ -15,33 +15,33 @@ inputs() {
     local library=(".ci/clients/$1" .ci/databases "clients/$1" "benches/clients/$1" proto/fencepost docs/reference/sql.md)
     local python_tools=(.ci/clients/python clients/python/{constraints.txt,pyproject.toml})
     local deploy_test=(.ci/steps/deployment.sh tests/deploy/common.sh)
-    local guard_test=(.ci/steps/tests.sh Cargo.{lock,toml} src/{core,guards,conformance,cli/commands/guard} tests/{support,system/{Cargo.toml,run}})
+    local guard_test=(.ci/steps/{fencing,rust}.sh Cargo.{lock,toml} src/{core,guards,conformance,cli/commands/guard} tests/{support,system/{Cargo.toml,run}})
     guard_test+=(examples/recipes docs/reference/sql.md)
     # These tests run `fencepost guard`, but no node.
     guard_test+=(src/cli/{main.rs,commands/mod.rs,os,output,session,text})
     # The versions of the toolchains, and the installed packages.
-    files .github/actions/prepare .ci/steps/tools.sh || return
+    files .github/actions/prepare .ci/steps/setup.sh || return
     # Any crate can change what a node does, so these steps depend on all that the program is built from.
     if [[ " ${server_steps[*]} " == *" $1 "* ]]; then
-        files src Cargo.lock '*Cargo.toml' .cargo .ci/steps/builds.sh tests/system/run || return
+        files src Cargo.lock '*Cargo.toml' .cargo tests/system/run || return
     fi
     case "$1" in
     go) files "${library[@]}" 'benches/*.go' ;;
     java) files "${library[@]}" benches/zones/java ;;
     python) files "${library[@]}" benches/zones tools/{set-home,releasing/home} 'tests/deploy/*.py' tests/integrations/json-api ;;
     typescript) files "${library[@]}" ;;
-    conformance) files .ci/{clients,steps/{clients,tests}.sh} clients ':!*.md' proto tests/{cluster/fixture.rs,support,system/cluster} ;;
+    conformance) files .ci/{clients,steps/{libraries,rust}.sh} clients ':!*.md' proto tests/{cluster/fixture.rs,support,system/cluster} ;;
     guards) files "${guard_test[@]}" tests/{guards,compatibility/releases} docs/guards ;;
     probe) files "${guard_test[@]}" src/probe tests/system/probe ;;
-    page) files .ci/ui src/cli/commands/ui/page tests/integrations/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
-    payment) files .ci/steps/guards.sh "${python_tools[@]}" clients/python/src examples/recipes tests/integrations/recipes clients/go ;;
+    web_page_lints) files .ci/ui src/cli/commands/ui/page tests/integrations/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
+    payment) files .ci/steps/fencing.sh "${python_tools[@]}" clients/python/src examples/recipes tests/integrations/recipes clients/go ;;
     alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/{alerts-test.yaml,dashboard} ;;
-    chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh,render} docs/kubernetes.md ;;
+    chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh} tools/render-chart docs/kubernetes.md ;;
     logrotate) files "${deploy_test[@]}" deploy/{logrotate,three-nodes.toml} tests/deploy/logrotate ;;
     publish) files .ci/publish "${python_tools[@]}" tools/{publish,releasing,rehearsal} ;;
-    openapi) files .ci/steps/json-api.sh proto tests/integrations/json-api tests/deploy/common.sh ;;
-    generated) files proto/fencepost src/{proto,server}/generated tools/{generator,second-workspace} ;;
-    benches) files .ci/steps/lints.sh clippy.toml benches src/{client,core,proto} clients/go tools/{generator,second-workspace} '*/rust_driver.rs' ;;
+    openapi) files .ci/steps/http.sh proto tests/integrations/json-api tests/deploy/common.sh ;;
+    generated_code) files proto/fencepost src/{proto,server}/generated tools/{generator,second-workspace} ;;
+    benchmark_lints) files .ci/steps/benchmarks.sh clippy.toml benches src/{client,core,proto} clients/go tools/{generator,second-workspace} '*/rust_driver.rs' ;;
     client_apis) files .ci/clients clients proto/fencepost/v1 ':!*.md' ':!*_test.go' ':!clients/*/tests*' ;;
     rust_api)
         files .ci/{rust-api,declarations.awk,clients/releases.sh} Cargo.toml 'src/*/Cargo.toml' || return
@@ -51,8 +51,20 @@ inputs() {
     esac
 }
 
-# existing_files PATH...: also lists files that are not committed yet.
+# existing_files PATH...: lists the files, and fails if a path matches none. Otherwise a moved input would silence its step.
 existing_files() {
+    local path
+    for path; do
+        [[ "$path" == :!* || -n "$(matching_files "$path" | tr -d '\0')" ]] || {
+            echo ".ci/inputs.sh: no file matches '$path'. If it has moved, correct its path there." >&2
+            return 1
+        }
+    done
+    matching_files "$@"
+}
+
+# matching_files PATH...: also lists files that are not committed yet.
+matching_files() {
     local file
     git ls-files -z --cached --others --exclude-standard -- "$@" | LC_ALL=C sort -zu | while IFS= read -rd '' file; do
         [[ ! -e "$file" ]] || printf '%s\0' "$file"

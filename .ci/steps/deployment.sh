@@ -1,28 +1,17 @@
 # shellcheck shell=bash
-# The files of deploy/, and upgrades.
+# Tests the files of deploy/.
 
 readonly helm=kubernetes-helm=4.2.0 old_helm=kubernetes-helm=3.19.0 kubernetes_version=1.34.3
-# The releases that can be upgraded node by node.
-readonly old_commits=(
-    eb3ddfbfe52905de8edfb6a97c258178d50efe58
-    1d1e29cdc0cc2a40e43d2ac462f390a5272f564d
-    17cd6728cb6501011a7c153bba166b3174cb8ead
-    20b765dd22bc84224e11e5e1b40ffb2cfccf5d6e
-    ab78fd52a86da358993a9e6022b5db5d1a24f163
-    991f5446d0f131876b2b2617533fdb3c914d610a
-    f91b099b9a682f450d5942f4c606a80a1260aa2d
-    767bec6d258e658d818a976cfe2b513c7c0f3d93
-    a22a88eb9d8896ff169ecf1dfe588504a8413388
-)
-# The builds of these releases share most dependencies, if none of them is optimized.
-readonly old_target="$tools/old-target"
-readonly rolling_upgrade_test=${upgrade_tests}a_rolling_upgrade
 
+# Checks the values of the Helm chart, and runs its rendered pods as processes.
+# Needs: root, tools, micromamba
 step_chart() {
     from_conda "$helm" helm
     FENCEPOST_BINARY="$(debug_binary)" tests/deploy/chart
 }
 
+# Tests each alert, and the dashboard's panel "Failures to spare", with promtool.
+# Needs: root
 step_alerts() {
     install_prometheus
     promtool check config deploy/monitoring/prometheus.yaml
@@ -31,6 +20,8 @@ step_alerts() {
     tests/deploy/dashboard
 }
 
+# Runs the alerts and the dashboard's queries in Prometheus, against real nodes.
+# Needs: root, tools
 step_monitoring() {
     install_prometheus
     command -v nft >/dev/null || apt_install nftables
@@ -42,11 +33,15 @@ install_prometheus() {
     { command -v prometheus && command -v promtool; } >/dev/null || apt_install '?exact-name(prometheus)|?exact-name(promtool)'
 }
 
+# Rotates the audit log of a running node.
+# Needs: root, tools
 step_logrotate() {
     from_apt logrotate logrotate
     FENCEPOST_BINARY="$(debug_binary)" tests/deploy/logrotate
 }
 
+# Installs the Debian package and the tarball under systemd. It makes a release build.
+# Needs: root, tools
 step_packages() {
     from_apt dpkg-shlibdeps dpkg-dev
     from_apt systemd-nspawn systemd-container
@@ -54,6 +49,9 @@ step_packages() {
     FENCEPOST_BINARY="$(release_binary)" tests/deploy/packages
 }
 
+# Runs the commands of docs/running-a-cluster.md, with systemd and DNS names in network namespaces.
+# Needs: root, tools, Go, Java, Node.js, Python
+# Holders and waiters in all five languages outlive a new CA and all machines.
 step_machines() {
     from_apt dpkg-shlibdeps dpkg-dev
     from_apt systemd-nspawn systemd-container
@@ -64,6 +62,8 @@ step_machines() {
     FENCEPOST_BINARY="$(debug_binary)" tests/deploy/machines
 }
 
+# Runs the commands of docs/containers.md in a Docker engine under load. It makes a release build.
+# Needs: root, tools, micromamba, Go, Node.js, Python
 step_compose() {
     from_apt dockerd docker.io
     from_apt docker docker-cli
@@ -82,6 +82,9 @@ install_dotenv_libraries() {
     GOBIN="$tools/dotenv" go install github.com/joho/godotenv/cmd/godotenv@v1.5.1
 }
 
+# Upgrades and rolls back with Helm 3 and 4, also from each released chart, against the controllers of Kubernetes.
+# Needs: root, tools, micromamba
+# A script marks the pods as ready.
 step_helm() {
     from_conda "kubernetes-server=$kubernetes_version" kube-apiserver kube-controller-manager
     from_conda "kubernetes-client=$kubernetes_version" kubectl
@@ -94,6 +97,9 @@ step_helm() {
     done
 }
 
+# Runs the commands of docs/kubernetes.md with real kubelets, while a holder keeps its lease.
+# Needs: root, tools, micromamba, cgroup v1
+# The cluster also has containerd, kube-proxy and a caching CoreDNS. Further clusters have only IPv6, or `stableAddresses`.
 step_kubernetes() {
     local obstacle
     if ! obstacle="$(tests/deploy/kubernetes --can-run)"; then
@@ -138,45 +144,4 @@ prepare_debian() {
     PATH="$PATH:/usr/sbin" unshare --mount debootstrap --variant=minbase --include=binutils,dbus,systemd "$release" "$new" | tail -n 1
     rm "$new"/var/cache/apt/archives/*.deb
     mv "$new" "$FENCEPOST_CI_DEBIAN"
-}
-
-# A rolling upgrade from each of old_commits, and back. FENCEPOST_OLD_BINARY names another build instead.
-step_upgrade() {
-    if [[ -n "${FENCEPOST_OLD_BINARY:-}" ]]; then
-        upgrade_from "$FENCEPOST_OLD_BINARY" "$rolling_upgrade_test"
-        return
-    fi
-    local commit old tests="$upgrade_tests"
-    for commit in "${old_commits[@]}"; do
-        echo "   from ${commit:0:7}"
-        old="$tools/fencepost-$commit"
-        [[ -x "$old" ]] || build_old_commit "$commit" "$old"
-        upgrade_from "$old" "$tests"
-        # The other tests are about calls that only the oldest release lacks.
-        tests="$rolling_upgrade_test"
-    done
-    rm -rf "$old_target"
-}
-
-# upgrade_from BINARY TESTS: one test is only for releases that cannot resume a ticket.
-upgrade_from() {
-    local skipped=()
-    if "$1" resume --help &>/dev/null; then skipped=(--skip lets_an_earlier_ticket_resume); fi
-    FENCEPOST_OLD_BINARY="$1" long_test system-cluster "$2" "${skipped[@]}"
-}
-
-build_old_commit() {
-    local old_commit="$1" binary="$2" tree="$tools/old-tree"
-    git cat-file -e "$old_commit^{commit}" || {
-        echo "commit $old_commit is missing; run 'git fetch --unshallow', or set FENCEPOST_OLD_BINARY" >&2
-        return 1
-    }
-    rm -rf "$tree"
-    mkdir -p "$tree"
-    # With the time of the commit, Cargo would take the files for those of the release that it has built before.
-    git archive "$old_commit" | tar -x --touch -C "$tree"
-    (cd "$tree" && cargo build --locked --bin fencepost --target-dir "$old_target" --config profile.dev.opt-level=0)
-    cp "$old_target/debug/fencepost" "$binary.new"
-    mv "$binary.new" "$binary"
-    rm -rf "$tree"
 }

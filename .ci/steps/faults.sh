@@ -1,9 +1,11 @@
 # shellcheck shell=bash
-# Searches for rare failures. All steps are long.
+# Searches for rare failures of real nodes and parsers.
 
 readonly fuzz_targets="commands snapshots journal runs identity sequencer headers"
 
-# A separate package, so that no other build compiles libFuzzer. The parsers are safe Rust and need no sanitizer, so
+# Tests each parser with libFuzzer.
+# Needs: C++
+# It is a separate package, so that no other build compiles libFuzzer. The parsers are safe Rust and need no sanitizer, so
 # stable Rust is enough.
 step_fuzz() {
     from_apt c++ g++
@@ -35,43 +37,28 @@ fuzz_target() {
     echo "   $1: $(grep -w DONE "$log")"
 }
 
-# A disk that hangs for a long time during an election.
-step_hang() {
+# Lets a disk hang for a long time during an election.
+# Needs: root, tools
+step_hanging_disk() {
     long_test system-raft "$hang_tests"
 }
 
-# The step `tests` has fewer directories, and only some of the second starts.
-step_cuts() {
+# Cuts the power after each system call, in more directories and second starts than `cargo test`.
+# Needs: tools
+step_power_cuts() {
     local -x FENCEPOST_TEST_FULL=1
     FENCEPOST_POWER_DIRECTORIES=10 suite_tests storage crash_points::
     FENCEPOST_POWER_SECOND_STARTS=100 suite_tests storage crash_points::{a_start_survives,the_first_start,a_second_start}
 }
 
-# From 1,000 seeds on, the search also fails if it has missed a situation. The clock gives each run new seeds.
-step_seeds() {
-    local first=$((EPOCHSECONDS * 100))
-    local seeds="${FENCEPOST_SIMULATION_SEEDS:-$first..$((first + 2000))}"
-    FENCEPOST_SIMULATION_SEEDS="$seeds" counted cargo --locked simulate || {
-        grep 'repeat it: ' "target/ci-$current.log" || true
-        echo "To repeat the whole search on this commit: FENCEPOST_SIMULATION_SEEDS=$seeds .ci/run seeds"
-        return 1
-    }
-}
-
-# The step `simulation` tries only a few of these cases.
-step_steps() {
-    FENCEPOST_SIMULATION_SEEDS=0..5000 cargo test --locked --package fencepost-simulation --profile simulation -- steps:: --ignored --nocapture
-    FENCEPOST_SIMULATION_SEEDS=0..252 cargo test --locked --package fencepost-simulation --profile simulation -- no_filter_at --ignored --nocapture
-}
-
-step_planted() {
-    .ci/planted
-}
-
+# Checks the histories of the chaos tests with a second checker, Porcupine.
+# Needs: root, tools, Go
 step_porcupine() {
     .ci/porcupine
 }
 
+# Causes all faults in random order, for 30 minutes.
+# Needs: root, tools, FUSE
 step_soak() {
     FENCEPOST_SOAK_SECS="${FENCEPOST_SOAK_SECS:-1800}" long_test system-cluster "$soak_tests"
 }

@@ -1,7 +1,20 @@
 # shellcheck shell=bash
-# The guards with real drivers, frameworks and stores. All steps but `payment` are long.
+# Tests the guards with real databases, drivers and frameworks.
 
-# The recipes of docs/guards/unfenced-calls.md and outages.md, with clusters in memory. Also lints the other recipes in Python.
+# Runs tests/guards with PostgreSQL, MariaDB, Redis and other lock services.
+# Needs: root, tools
+step_guards() {
+    suite_tests system-guards
+}
+
+# Tests `fencepost guard probe` against correct and faulty services.
+# Needs: tools, Python
+step_probe() {
+    suite_tests system-probe
+}
+
+# Tests the recipes for payments and leaders with clusters in memory, and lints the other recipes in Python.
+# Needs: Go, Python
 step_payment() {
     local python="$PWD/target/payment-recipe"
     install_python_client "$python" -c "$PWD/tests/integrations/recipes/gevent.txt" mypy ruff celery-types types-gevent
@@ -26,7 +39,8 @@ go_examples() {
     CGO_ENABLED=0 GOWORK=off go -C clients/go/examples "$@"
 }
 
-# The recipes of docs/guards/other-stacks.md, redis.md and outages.md, and those for BullMQ and gevent.
+# Tests the recipes for other stacks, Redis, outages, BullMQ and gevent.
+# Needs: root, micromamba, Go, Node.js, Python
 step_recipes() {
     php -r 'exit((int) !extension_loaded("pdo_pgsql"));' &>/dev/null || apt_install php-cli php-pgsql
     ruby -r active_record -r pg -e '' 2>/dev/null || apt_install ruby ruby-activerecord ruby-pg
@@ -62,19 +76,24 @@ lint_python_recipes() {
     "$1/bin/ruff" format --check "${arguments[@]}"
 }
 
-# The guards of the clients with real drivers, frameworks and proxies.
-step_hosts() {
+# Tests the guards of the clients with real drivers, web frameworks and proxies.
+# Needs: root, tools, Go, Java, Node.js, Python
+step_drivers_and_frameworks() {
     .ci/hosts-sql
     .ci/hosts-http
 }
 
-# Fenced transactions in all ORMs and drivers: the tests of each language, then the scenario that they share.
+# Tests fenced transactions in all ORMs and drivers: the tests of each language, then a common scenario.
+# Needs: root, tools, C++, Go, Java, Node.js, Python
+# It compiles modules for Node.js, so it also needs the headers of Node.js.
 step_stacks() {
     each_client_with_databases stacks
     suite_tests system-cluster "$stack_tests" --include-ignored --skip "$topology_tests"
 }
 
-# Fenced transactions of all languages on replicated databases. Debian's MariaDB includes Galera.
+# Tests the fenced transactions of all languages on replicated databases.
+# Needs: root, micromamba, Go, Java, Node.js, Python
+# Debian's MariaDB includes Galera.
 step_topologies() {
     local group="${topology_tests}clusters::group_replication" options=(--test-threads 1 --show-output)
     step_tools
@@ -83,8 +102,10 @@ step_topologies() {
     with_mysql 8.4.2 system-cluster "$group" "${options[@]}"
 }
 
+# Tests the adapters with the newest release of each ORM and driver.
+# Needs: root, tools, C++, Go, Java, Node.js, Python
 # The adapters use private members of their libraries, so a new release can break them.
-step_newest() {
+step_newest_orms() {
     each_client_with_databases newest
 }
 
@@ -96,7 +117,9 @@ each_client_with_databases() {
     done
 }
 
-# The scripts of `guard sql` on the oldest and the newest PostgreSQL. Other tests need MERGE and ICU, which the oldest lacks.
+# Tests the scripts of `guard sql` on the oldest and the newest PostgreSQL.
+# Needs: root, tools, micromamba
+# Other tests need MERGE and ICU, which the oldest lacks.
 step_postgres_versions() {
     with_postgres 13.23 enforcement::required:: frozen:: --skip mysql --skip sqlite
     with_postgres 18.6 enforcement:: frozen:: --skip mysql --skip mariadb --skip sqlite
@@ -106,7 +129,8 @@ with_postgres() {
     with_server FENCEPOST_POSTGRES_PROGRAMS "postgresql=$1" system-guards "${@:2}"
 }
 
-# MySQL itself in place of MariaDB: the Rust guards, the triggers, the required fence, and the scenario of each ORM.
+# Tests the Rust guards, the required fence and each ORM with MySQL itself in place of MariaDB.
+# Needs: root, tools, micromamba, Go, Java, Node.js, Python
 step_mysql() {
     with_mysql 8.0.33 system-guards mariadb mysql
     with_mysql 8.4.2 system-guards mariadb mysql
@@ -129,7 +153,20 @@ with_server() (
     PATH="$directory/server/bin:$PATH" suite_tests "$3" --include-ignored "${@:4}"
 )
 
-# A separate package, so that no other build compiles an S3 client.
+# Tests a required fence with real migration tools, and its recipes.
+# Needs: root, tools, Go, Python
+step_migrations() {
+    local goose=v3.26.0 only_postgres=no_clickhouse,no_libsql,no_mssql,no_mysql,no_sqlite3,no_vertica,no_ydb
+    compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || apt_install postgresql
+    ruby -r rails -r active_record -r pg -e '' 2>/dev/null || apt_install ruby ruby-activerecord ruby-pg ruby-railties
+    [[ "$(goose --version 2>/dev/null)" == *"$goose" ]] ||
+        GOBIN="$tools/bin" go install -tags "$only_postgres" "github.com/pressly/goose/v3/cmd/goose@$goose"
+    FENCEPOST_BINARY="$(debug_binary)" tests/integrations/migrations/run
+}
+
+# Tests the guard for objects on MinIO.
+# Needs: micromamba, Python
+# It is a separate package, so that no other build compiles an S3 client.
 step_s3() {
     from_conda minio-server=2025.01.20.14.49.07 minio
     local python="$PWD/target/s3-recipe"
@@ -139,6 +176,8 @@ step_s3() {
     FENCEPOST_TEST_BOTO3="$python" NO_PROXY=127.0.0.1 cargo test "${package[@]}" -- --test-threads 1
 }
 
-step_experiment() {
+# Pauses holders, and counts the lost updates with and without a guard.
+# Needs: root, tools
+step_paused_holders() {
     long_test system-experiment "$experiment_tests"
 }

@@ -1,21 +1,28 @@
 # shellcheck shell=bash
-# The client libraries and the web page.
+# Tests the client libraries.
 
 readonly rust_conformance_tests=languages::rust::
 # Only `conformance_full` runs these.
 readonly slow_conformance_tests=(languages::wrong:: ::unused_members ::member_with_a_wrong_certificate)
 
-# The programs that the Rust tests start.
-step_clients() {
-    each_client build
-}
-
-# The generated code, the lints and the unit tests of one client.
+# Checks the generated code, the lints and the unit tests of the Go client.
+# Needs: tools, Go
 step_go() { .ci/clients/go check; }
+
+# Runs the lints and the unit tests of the Java client.
+# Needs: Java
 step_java() { .ci/clients/java check; }
+
+# Checks the generated code, the lints and the unit tests of the Python client. Also lints the Python scripts.
+# Needs: Python
 step_python() { .ci/clients/python check; }
+
+# Checks the generated code, the lints and the unit tests of the TypeScript client.
+# Needs: tools, Node.js
 step_typescript() { .ci/clients/typescript check; }
 
+# Runs the conformance suite against real nodes, for the clients other than Rust's.
+# Needs: root, tools, Go, Java, Node.js, Python
 # The step `system` has Rust's cases. Variants of `failed_nodes` and `one_name_for_all_nodes` run only there.
 step_conformance() {
     local language later=(
@@ -29,83 +36,37 @@ step_conformance() {
     suite_tests system-cluster "$conformance_tests" "$stack_tests" "${later[@]/#/--skip=}"
 }
 
+# Runs the conformance suite for all five clients, with its slow cases and all variants.
+# Needs: root, tools, Go, Java, Node.js, Python
 step_conformance_full() {
     each_client build
     suite_tests system-cluster "$conformance_tests" --include-ignored
 }
 
-# The conformance suite without streams.
+# Runs the conformance suite without streams.
+# Needs: root, tools, Go, Java, Node.js, Python
 step_single_calls() {
     each_client build
     FENCEPOST_TEST_SINGLE_CALLS=1 suite_tests system-cluster "$conformance_tests" --skip ::streams
 }
 
-# Other versions of dependencies, and slow checks.
+# Tests the clients with other versions of their dependencies, and in whole applications.
+# Needs: tools, Go, Java, Node.js, Python
 step_clients_long() {
     FENCEPOST_BINARY="$(debug_binary)" each_client long
 }
 
-# The tests of each client under the usual tracers of its language.
-step_traced() {
+# Tests each client under the usual tracers of its language.
+# Needs: tools, Go, Java, Node.js, Python
+step_tracers() {
     FENCEPOST_BINARY="$(debug_binary)" each_client traced
 }
 
-# Programs for the released clients still compile.
-step_client_apis() {
-    each_client api
-}
-
-# The Rust client and its example listener under OpenTelemetry. A separate package, so that no other build compiles OpenTelemetry.
+# Tests the Rust client and its example listener under OpenTelemetry.
+# Needs: nothing else
+# It is a separate package, so that no other build compiles OpenTelemetry.
 step_opentelemetry() {
     local package=(--locked --manifest-path tests/integrations/opentelemetry/Cargo.toml --target-dir target)
     cargo clippy "${package[@]}" --all-targets -- -D warnings
     cargo test "${package[@]}"
-}
-
-# Compiles the programs of benches/clients, and runs each case once.
-step_client_benchmark() {
-    install_protoc
-    cargo clippy --locked --manifest-path benches/clients/rust/Cargo.toml --target-dir target --features etcd-client --all-targets -- -D warnings
-    rm -f target/clients/{go/etcd-lock,java/curator-lock,python/kazoo-lock,typescript/etcd3-lock}
-    FENCEPOST_TEST_BINARY="$(debug_binary)" benches/clients/run --rounds 1 --duration 200ms --warm-up 1s
-}
-
-# Runs each case of benches/zones once. Its checks of mutual exclusion, leaders and delays apply, but its figures mean nothing.
-step_zones_benchmark() {
-    FENCEPOST_BINARY="$(debug_binary)" benches/zones/run --rounds 1 --warm-up 1 --allow-busy
-}
-
-# Runs each case of benches/overload once, with fewer calls and a whole core. Its figures mean nothing.
-step_overload_benchmark() {
-    CGO_ENABLED=0 go -C benches/overload/clients vet .
-    FENCEPOST_TEST_BINARY="$(debug_binary)" MILLICORES=1000 BURST=500 CALLS=800 benches/overload/run
-}
-
-# Runs subcommands of each script in .ci/clients. Two languages run at a time, because each often waits for downloads.
-each_client() {
-    export -f one_client
-    printf '%s\n' "${languages[@]}" | xargs -P 2 -I{} bash -c 'one_client "$@"' - {} "$@"
-}
-
-one_client() {
-    local language="$1" command output
-    for command in "${@:2}"; do
-        SECONDS=0
-        output="$(".ci/clients/$language" "$command" 2>&1)" || {
-            printf '%s\n' "$output" "FAILED: .ci/clients/$language $command"
-            return 1
-        }
-        printf '%s\n' "$output" "   $language $command: $SECONDS s"
-    done
-}
-
-step_page() {
-    .ci/ui check
-}
-
-# FENCEPOST_SCREENSHOTS names a directory for pictures of the page.
-step_browser() {
-    from_apt chromium chromium
-    [[ -z "${FENCEPOST_SCREENSHOTS:-}" || -d /usr/share/fonts/opentype/inter ]] || apt_install fonts-inter
-    FENCEPOST_BINARY="$(debug_binary)" .ci/ui test
 }

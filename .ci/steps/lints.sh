@@ -1,62 +1,63 @@
 # shellcheck shell=bash
-# Checks that run no test.
+# Checks the sources and the dependencies.
 
+# Checks the format of the Rust code.
+# Needs: nothing else
 step_fmt() {
     cargo fmt --all --check
 }
 
+# Lints the Rust code, including the tests and benchmarks.
+# Needs: nothing else
 step_clippy() {
     cargo clippy --locked --workspace --all-targets -- -D warnings
     # `--all-targets` leaves out a benchmark with `bench = false`.
     cargo clippy --locked --workspace --bench clients -- -D warnings
 }
 
-# The second workspace, without a build: its format, and that its lock file is complete and has the product's versions.
-step_side() {
-    local advice="update tools/second-workspace/Cargo.lock as tools/second-workspace/Cargo.toml says" different
-    cargo fmt --all --check --manifest-path tools/second-workspace/Cargo.toml
-    different="$(join <(locked_crates Cargo.lock) <(locked_crates tools/second-workspace/Cargo.lock) |
-        awk '$2 != $3 { print $1 ": the product has " $2 ", tools/second-workspace has " $3 }')"
-    if [[ -n "$different" ]] || ! cargo update --quiet --locked --workspace --manifest-path tools/second-workspace/Cargo.toml; then
-        printf '%s\n' "$different" "$advice" >&2
-        return 1
-    fi
+# Builds the documentation of the crates, and fails on a warning.
+# Needs: nothing else
+# With the examples, dependencies have the same features as for clippy, and are not checked again.
+step_rustdoc() {
+    RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --lib --examples --no-deps --document-private-items
 }
 
-# Prints lines such as `syn@2 2.0.1` and `rand@0.10 0.10.3`. Cargo takes one version from each such range.
-locked_crates() {
-    awk -F '"' '/^name = / { name = $2 }
-        /^version = / { version = $2 }
-        /^source = / { match(version, /^(0\.)*[0-9]+/); print name "@" substr(version, 1, RLENGTH), version }' "$1" |
-        sort -k 1b,1
+# Lints the shell scripts.
+# Needs: tools
+step_shellcheck() {
+    git grep -z -l -E '^#!.*(ba|/)sh$' -- .ci benches clients deploy tests tools ':!*.rs' |
+        xargs -0 shellcheck --external-sources --check-sourced
 }
 
-# The benchmarks that have their own dependencies. The steps `clippy` and `page` check the others.
-step_benches() {
-    install_protoc # etcd's client generates its code with it
-    # Together, they check shared dependencies once. In target/debug, cargo's lock would block the steps that run meanwhile.
-    cargo clippy --locked --manifest-path tools/second-workspace/Cargo.toml -p fencepost-peers -p fencepost-driver -p fencepost-generator \
-        --target-dir target/second-workspace --all-targets -- -D warnings
-    .ci/clients/go etcd
-    .ci/clients/go zones
+# Lints the workflows for GitHub.
+# Needs: tools, micromamba
+step_workflows() {
+    from_conda actionlint=1.7.12 actionlint
+    .ci/workflows
 }
 
-# Users generate their stubs with protoc. The Rust code comes from another compiler, and the other clients use only some files.
+# Tests .ci/run itself.
+# Needs: git
+step_ci_runner() {
+    tests/repository/ci-runner
+}
+
+# Compiles proto/ with protoc, as users do for their stubs.
+# Needs: root
+# The Rust code comes from another compiler, and the other clients use only some files.
 step_protos() {
     install_protoc
     protoc -I proto --descriptor_set_out=/dev/null proto/fencepost/v1/*.proto
 }
 
-step_generated() {
+# Checks that the generated Rust code matches proto/.
+# Needs: nothing else
+step_generated_code() {
     counted cargo test --locked --manifest-path tools/generator/Cargo.toml --target-dir target/second-workspace
 }
 
-# With the examples, dependencies have the same features as for clippy, and are not checked again.
-step_docs() {
-    RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --lib --examples --no-deps --document-private-items
-}
-
-# What a program gets that adds the client, and what `cargo build` and `cargo test` compile.
+# Checks that the client and the usual builds do not compile crates that they do not need.
+# Needs: nothing else
 step_dependencies() {
     without 'aws-lc-rs|axum|clap|openraft|openraft-rt|prometheus-client|sled|sqlx|turmoil-net' -e normal,build -p fencepost
     without 'fencepost-(parsers|testing)|libsqlite3-sys|redis|sqlx|turmoil-net' -e normal,build
@@ -74,11 +75,15 @@ without() {
     echo "   ${*:2}: $(wc -l <<<"$tree") crates"
 }
 
+# Checks the licenses and sources of the crates, and the banned ones.
+# Needs: tools
 step_deny() {
     cargo-deny --locked check bans licenses sources
 }
 
-# Long, because the same commit can pass today and fail tomorrow.
+# Looks for known vulnerabilities in the crates.
+# Needs: tools, Internet
+# It is a long step, because the same commit can pass today and fail tomorrow.
 step_advisories() {
     if cargo-deny --locked fetch db; then
         cargo-deny --locked check --disable-fetch advisories
@@ -87,21 +92,23 @@ step_advisories() {
     fi
 }
 
-step_scripts() {
-    git grep -z -l -E '^#!.*(ba|/)sh$' -- .ci benches clients deploy tests ':!*.rs' |
-        xargs -0 shellcheck --external-sources --check-sourced
+# Checks the format of tools/second-workspace, and that its lock file has the product's versions.
+# Needs: nothing else
+step_second_workspace() {
+    local advice="update tools/second-workspace/Cargo.lock as tools/second-workspace/Cargo.toml says" different
+    cargo fmt --all --check --manifest-path tools/second-workspace/Cargo.toml
+    different="$(join <(locked_crates Cargo.lock) <(locked_crates tools/second-workspace/Cargo.lock) |
+        awk '$2 != $3 { print $1 ": the product has " $2 ", tools/second-workspace has " $3 }')"
+    if [[ -n "$different" ]] || ! cargo update --quiet --locked --workspace --manifest-path tools/second-workspace/Cargo.toml; then
+        printf '%s\n' "$different" "$advice" >&2
+        return 1
+    fi
 }
 
-step_runner() {
-    tests/repository/long-run
-}
-
-step_workflows() {
-    from_conda actionlint=1.7.12 actionlint
-    .ci/workflows
-}
-
-# The long step `planted` needs them.
-step_patches() {
-    git apply --check tests/simulation/planted/*.patch
+# Prints lines such as `syn@2 2.0.1` and `rand@0.10 0.10.3`. Cargo takes one version from each such range.
+locked_crates() {
+    awk -F '"' '/^name = / { name = $2 }
+        /^version = / { version = $2 }
+        /^source = / { match(version, /^(0\.)*[0-9]+/); print name "@" substr(version, 1, RLENGTH), version }' "$1" |
+        sort -k 1b,1
 }

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
-# Building and publishing a release. FENCEPOST_RELEASE names a directory from deploy/release, which saves its build.
+# Builds and publishes a release, to local registries.
 
+# Tests what deploy/release refuses, without a build.
+# Needs: tools
 step_release_refusals() {
     # Cargo packs the README.md beside a manifest, and deploy/release refuses a crate without one.
     cargo metadata --locked --no-deps --format-version 1 |
@@ -8,16 +10,22 @@ step_release_refusals() {
     tests/deploy/release
 }
 
+# Lints tools/publish, and tests it against mocks of the registries.
+# Needs: root, Node.js, Python
 step_publish() {
     from_apt gpg gnupg
     .ci/publish
 }
 
-step_home() {
+# Renames every package with tools/set-home in a copy, and builds the result.
+# Needs: tools, micromamba, Go, Java, Node.js, Python
+step_set_home() {
     from_conda "$helm" helm
     .ci/home
 }
 
+# Builds a whole release, publishes it locally, and installs each part.
+# Needs: root, tools, micromamba, Go, Java, Node.js, Python, Linux 6.7
 step_release() {
     from_apt dnsmasq dnsmasq-base
     from_apt qemu-aarch64 qemu-user
@@ -26,12 +34,14 @@ step_release() {
     tools/rehearsal/run "$FENCEPOST_RELEASE"
 }
 
+# Compiles the program of that release again, and compares the bytes.
+# Needs: root, tools, micromamba, Go, Java, Node.js, Python
 step_reproducible() {
     build_release
     tools/rehearsal/reproducible "$FENCEPOST_RELEASE"
 }
 
-# The steps share one release of the present commit.
+# The steps share one release of the present commit. FENCEPOST_RELEASE names one from deploy/release, which saves the build.
 build_release() {
     [[ -z "${FENCEPOST_RELEASE:-}" ]] || return 0
     from_apt dpkg-shlibdeps dpkg-dev

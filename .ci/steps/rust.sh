@@ -1,52 +1,48 @@
 # shellcheck shell=bash
-# The Rust tests.
+# Runs the tests of the server, the commands and the Rust client.
 
 # The suites of tests/system, except for those that have their own step.
 mapfile -t system_suites < <(sed -n 's/^name = "\(system-.*\)"/\1/p' tests/system/Cargo.toml | grep -vxE 'system-(guards|probe)')
 
-step_build() {
-    cargo test --locked --no-run
-    tests/system/run --no-run --test simulation "${system_suites[@]/#/--test=}"
-}
-
-# The README's test command, after the unit tests that need root or a tool.
+# Runs the README's `cargo test`.
+# Needs: nothing else
 step_tests() {
-    counted cargo test --locked --bin fencepost -- --ignored
     counted cargo test --locked --no-fail-fast
 }
 
-# Includes the conformance suite for the Rust client, so that each change of the server meets all of its cases.
+# Runs the unit tests of the commands that need root or a tool.
+# Needs: root, tools
+step_root_unit_tests() {
+    counted cargo test --locked --bin fencepost -- --ignored
+}
+
+# Runs tests/system: failing networks and disks, load, and the conformance suite for the Rust client.
+# Needs: root, tools
+# So each change of the server meets all cases of that suite.
 step_system() {
     system_tests "${client_tests[@]/#/--skip=}"
     suite_tests system-cluster "$rust_conformance_tests" "${slow_conformance_tests[@]/#/--skip=}"
 }
 
-step_guards() {
-    suite_tests system-guards
-}
-
-step_probe() {
-    suite_tests system-probe
-}
-
-# The ignored tests of these suites that no other step claims.
+# Runs the tests that have a deadline on the real clock, one at a time.
+# Needs: root, tools
+# These are the ignored tests of tests/system that no other step claims.
 step_timed() {
     system_tests --ignored --test-threads 1 "${client_tests[@]/#/--skip=}" "${long_tests[@]/#/--skip=}" --skip "$soak_tests"
 }
 
-step_simulation() {
-    suite_tests simulation --ignored
-}
-
-# New seeds for faults, and all rounds and combinations: see tests/support/size.rs.
+# Runs the Rust tests with all rounds and combinations, and with new seeds.
+# Needs: root, tools
+# See tests/support/size.rs.
 step_tests_full() {
     local -x FENCEPOST_TEST_FULL=1 FENCEPOST_HOSTILE_SECS=25
     counted tests/system/run --tests --no-fail-fast -- "${client_tests[@]/#/--skip=}"
     counted tests/system/run --tests --no-fail-fast -- --ignored --test-threads 1 "${client_tests[@]/#/--skip=}" "${long_tests[@]/#/--skip=}"
 }
 
-# Plain `cargo test` needs no privileges and no tools.
-step_bare() {
+# Shows that `cargo test` needs no privileges and no tools.
+# Needs: Debian
+step_tests_without_root() {
     counted cargo test --locked --no-fail-fast --config "target.'cfg(unix)'.runner = '$PWD/.ci/bare'"
 }
 

@@ -1,11 +1,12 @@
 # shellcheck shell=bash
-# Installs what the steps need.
+# Installs and builds what the other steps need.
 
 readonly deny_version=0.19.0
 
-# strace is for the test that watches a node's system calls, mkfs and mount for the disks whose power is cut, iproute2 and nftables for
-# the networks that tests cut, venv for the Python client, the databases and lock services for the guards: tests start private ones of
-# their own, so no service is to run.
+# Installs the Debian packages and cargo-deny, which the other steps call `tools`.
+# Needs: root
+# strace watches a node's system calls, mkfs and mount make the disks whose power is cut, and iproute2 and nftables cut networks.
+# Tests start private instances of the databases and lock services, so no service needs to run.
 step_tools() {
     local missing=()
     command -v strace >/dev/null || missing+=(strace)
@@ -35,6 +36,19 @@ step_tools() {
     [[ -e /usr/share/zoneinfo/Europe/Berlin ]] || missing+=(tzdata)
     ((${#missing[@]} == 0)) || apt_install "${missing[@]}"
     [[ "$(cargo-deny --version 2>/dev/null)" == "cargo-deny $deny_version" ]] || install_deny
+}
+
+# Builds the Rust tests, so that a whole run compiles them while other steps wait.
+# Needs: nothing else
+step_build_tests() {
+    cargo test --locked --no-run
+    tests/system/run --no-run --test simulation "${system_suites[@]/#/--test=}"
+}
+
+# Builds the programs in the other four languages that the system tests start.
+# Needs: tools, Go, Java, Node.js, Python
+step_build_clients() {
+    each_client build
 }
 
 apt_install() {
@@ -84,4 +98,32 @@ install_deny() {
 install_protoc() {
     from_apt protoc protobuf-compiler
     [[ -e /usr/include/google/protobuf/descriptor.proto ]] || apt_install libprotobuf-dev
+}
+
+# These print the path of the program, or FENCEPOST_BINARY.
+debug_binary() {
+    printenv FENCEPOST_BINARY | grep . || tests/system/run --binary
+}
+
+release_binary() {
+    printenv FENCEPOST_BINARY | grep . ||
+        cargo build --locked --release --bin fencepost --message-format json-render-diagnostics | jq -r '.executable // empty'
+}
+
+# Runs subcommands of each script in .ci/clients. Two languages run at a time, because each often waits for downloads.
+each_client() {
+    export -f one_client
+    printf '%s\n' "${languages[@]}" | xargs -P 2 -I{} bash -c 'one_client "$@"' - {} "$@"
+}
+
+one_client() {
+    local language="$1" command output
+    for command in "${@:2}"; do
+        SECONDS=0
+        output="$(".ci/clients/$language" "$command" 2>&1)" || {
+            printf '%s\n' "$output" "FAILED: .ci/clients/$language $command"
+            return 1
+        }
+        printf '%s\n' "$output" "   $language $command: $SECONDS s"
+    done
 }

@@ -96,10 +96,10 @@ fn missing_commands(tree: &Tree) -> Vec<String> {
         problems.push(format!("{START} has no command `cargo test`"));
     }
     if !tree
-        .text(".ci/steps/tests.sh")
+        .text(".ci/steps/rust.sh")
         .contains("cargo test --locked")
     {
-        problems.push(".ci/steps/tests.sh does not run `cargo test --locked`".to_owned());
+        problems.push(".ci/steps/rust.sh does not run `cargo test --locked`".to_owned());
     }
     problems
 }
@@ -174,7 +174,7 @@ fn unlisted_pages_are_detected() {
 fn another_command_in_ci_is_detected() {
     let tree = Tree::from_files(&[
         ("README.md", "cargo test\n"),
-        (".ci/steps/tests.sh", "cargo build"),
+        (".ci/steps/rust.sh", "cargo build"),
     ]);
-    assert_one(&missing_commands(&tree), &[".ci/steps/tests.sh"]);
+    assert_one(&missing_commands(&tree), &[".ci/steps/rust.sh"]);
 }

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The test. Each client process runs the same function, with a configuration in its environment.
 #[test]
-#[ignore = "takes 45 s; `.ci/run experiment` runs it"]
+#[ignore = "takes 45 s; `.ci/run paused_holders` runs it"]
 fn late_writes_of_a_stopped_holder_are_refused_and_no_update_is_lost() {
     if let Some(config) = client::config() {
         return client::run(&config);

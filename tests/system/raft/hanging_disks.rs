@@ -180,7 +180,7 @@ async fn a_late_read_of_purged_entries_does_not_return_later_ones() {
 }
 
 #[tokio::test]
-#[ignore = "takes 200 s; `.ci/run long` runs it"]
+#[ignore = "takes 200 s; `.ci/run hanging_disk` runs it"]
 async fn a_node_recovers_after_its_vote_waited_for_more_ticks_than_raft_can_queue() {
     // A tick every one or two milliseconds, for a queue of 65,536.
     let mut cluster =
