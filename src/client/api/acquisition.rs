@@ -7,15 +7,16 @@ use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 use fencepost_proto::v1::{self, acquire_response};
 
-use super::attempts::Attempts;
-use super::call::Answer;
+use super::Client;
 use super::convert::{self, DecodeError};
-use super::error::{Error, ErrorKind};
-use super::method::{Acquire, Inspect};
-use super::outcome::{AcquireOutcome, AcquiredGrant};
-use super::request::AcquireRequest;
 use super::withdraw::WithdrawOnDrop;
-use super::{Client, known_cluster::KnownCluster};
+use crate::base::error::{Error, ErrorKind};
+use crate::base::outcome::{AcquireOutcome, AcquiredGrant};
+use crate::base::request::AcquireRequest;
+use crate::call::attempts::Attempts;
+use crate::call::retry::Answer;
+use crate::routing::known_cluster::KnownCluster;
+use crate::transport::method::{Acquire, Inspect};
 
 impl Client {
     /// Acquires `resource` for `holder`, without waiting if another holder has it.
@@ -53,7 +54,7 @@ impl Client {
     /// With a [wait](AcquireRequest::wait), the request joins the queue, first come first served. After a lost
     /// connection or an election, the client continues at another node under the same request id. It keeps its
     /// position in the queue if it returns within 1.5 s. Without a quorum it retries until the wait and the
-    /// [timeout](super::Options::timeout) are over.
+    /// [timeout](crate::Options::timeout) are over.
     ///
     /// This method never rejoins the queue by itself, unlike [`hold`](Self::hold). If the cluster had no contact with
     /// this call for 2 s, the outcome is `LeftQueue(Detached)`, or `Ended` as expired if it was the request's turn. To
@@ -185,7 +186,7 @@ impl Client {
         decode().map_err(|error| self.bad_answer(attempts, error))
     }
 
-    pub(super) fn decode_grant(
+    pub(crate) fn decode_grant(
         &self,
         request: &AcquireRequest,
         granted: v1::Granted,

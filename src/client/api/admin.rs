@@ -7,15 +7,15 @@ use fencepost_core::token::TokenValue;
 use fencepost_proto::v1::{self, replace_node_response, revoke_response};
 
 use super::Client;
-use super::address::Address;
 use super::convert::{self, DecodeError};
-use super::error::{Error, ErrorKind};
-use super::method::{
+use super::status::{CallerIdentity, Leader, Member, NodeSecurity, NodeSettings, NodeStatus};
+use crate::base::address::Address;
+use crate::base::error::{Error, ErrorKind};
+use crate::base::outcome::RevokeOutcome;
+use crate::transport::method::{
     AddNode, Method, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, ShowStatus,
     TransferLeader, TransferLeaderTo, UpdateNode, WhoAmI,
 };
-use super::outcome::RevokeOutcome;
-use super::status::{CallerIdentity, Leader, Member, NodeSecurity, NodeSettings, NodeStatus};
 
 /// How far [`Client::replace_node`] has got.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Client {
     /// # Errors
     ///
     /// A failed call had no effect. If the nodes that answer are not part of a cluster yet, the call fails at
-    /// once, with [`Cause::Forming`](super::Cause::Forming).
+    /// once, with [`Cause::Forming`](crate::Cause::Forming).
     pub async fn status(&self) -> Result<NodeStatus, Error> {
         self.call::<ShowStatus, _>(v1::StatusRequest {}, convert::node_status)
             .await

@@ -5,8 +5,8 @@ use fencepost_proto::v1;
 
 use super::Client;
 use super::convert::{DecodeError, required};
-use super::error::Error;
-use super::method::ListCallers;
+use crate::base::error::Error;
+use crate::transport::method::ListCallers;
 
 /// The callers that the client may see.
 #[derive(Debug, Clone, PartialEq, Eq)]

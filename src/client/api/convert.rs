@@ -7,13 +7,13 @@ use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::{Token, TokenValue};
 use fencepost_proto::{convert, v1};
 
-use super::cursor::Cursor;
-use super::outcome::{EndedGrant, HeldBy, Inspection, LiveGrant};
 use super::status::{Leader, Member, NodeStatus, Role};
+use crate::base::cursor::Cursor;
+use crate::base::outcome::{EndedGrant, HeldBy, Inspection, LiveGrant};
 
 /// A part of a response that is not valid; the text names it.
 #[derive(Debug)]
-pub(super) struct DecodeError(pub(super) String);
+pub(crate) struct DecodeError(pub(crate) String);
 
 impl<E: std::error::Error> From<E> for DecodeError {
     fn from(error: E) -> Self {
@@ -31,14 +31,14 @@ pub(super) fn next_page(token: String) -> Option<String> {
     Some(token).filter(|token| !token.is_empty())
 }
 
-pub(super) fn ended(wire: v1::Ended) -> Result<EndedGrant, DecodeError> {
+pub(crate) fn ended(wire: v1::Ended) -> Result<EndedGrant, DecodeError> {
     Ok(EndedGrant {
         token: convert::token(wire.token)?,
         how: convert::ended_how(wire.how)?,
     })
 }
 
-pub(super) fn left(wire: v1::Left) -> Result<LeftHow, DecodeError> {
+pub(crate) fn left(wire: v1::Left) -> Result<LeftHow, DecodeError> {
     Ok(convert::left_how(wire.how)?)
 }
 
@@ -50,7 +50,7 @@ pub(super) fn inspection(wire: v1::InspectResponse) -> Result<Inspection, Decode
     })
 }
 
-pub(super) fn held(wire: v1::Held) -> Result<HeldBy, DecodeError> {
+pub(crate) fn held(wire: v1::Held) -> Result<HeldBy, DecodeError> {
     Ok(HeldBy {
         holder: match wire.holder.as_str() {
             "" if wire.replayed => None,
@@ -63,7 +63,7 @@ pub(super) fn held(wire: v1::Held) -> Result<HeldBy, DecodeError> {
     })
 }
 
-pub(super) fn grant(wire: v1::Grant) -> Result<LiveGrant, DecodeError> {
+pub(crate) fn grant(wire: v1::Grant) -> Result<LiveGrant, DecodeError> {
     Ok(LiveGrant {
         resource: ResourceName::new(wire.resource)?,
         holder: Holder::new(wire.holder)?,
@@ -88,7 +88,7 @@ pub(super) fn member(wire: v1::Member) -> Member {
     }
 }
 
-pub(super) fn leader(wire: v1::Leader) -> Leader {
+pub(crate) fn leader(wire: v1::Leader) -> Leader {
     Leader {
         node_id: wire.node_id,
         address: wire.address,
@@ -145,7 +145,7 @@ pub(super) fn node_status(wire: v1::StatusResponse) -> Result<NodeStatus, Decode
 }
 
 /// The position of the state that a read has returned.
-pub(super) fn cursor(header: Option<v1::ResponseHeader>) -> Result<Cursor, DecodeError> {
+pub(crate) fn cursor(header: Option<v1::ResponseHeader>) -> Result<Cursor, DecodeError> {
     let header = required(header, "header")?;
     Ok(Cursor {
         cluster: header.cluster_id.parse()?,

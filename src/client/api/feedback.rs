@@ -5,7 +5,8 @@ use std::time::Duration;
 use fencepost_core::guard::monitoring::Monitor;
 use fencepost_core::sequencer::Sequencer;
 
-use super::{Client, ReportOutcome};
+use super::Client;
+use super::register::ReportOutcome;
 
 /// The delay between two reports. Marks increase with every grant, and only the highest matters.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);

@@ -11,8 +11,8 @@ use fencepost_proto::v1::{self, grant_record::Start};
 
 use super::Client;
 use super::convert::{DecodeError, next_page, required};
-use super::error::Error;
-use super::method::History;
+use crate::base::error::Error;
+use crate::transport::method::History;
 
 /// The grants of one resource. Times are milliseconds since 1970 on the leader's wall clock, for display only.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,7 +9,8 @@ use std::env;
 use fencepost_core::limits::{CALLER_CHARS_MAX, HOLDER_CHARS_MAX};
 use fencepost_core::resource::Holder;
 
-use super::{Client, Error};
+use super::Client;
+use crate::base::error::Error;
 
 /// The length of the end of a name, in hexadecimal digits.
 const SUFFIX_DIGITS: usize = 10;

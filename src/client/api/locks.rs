@@ -8,9 +8,9 @@ use fencepost_proto::v1;
 
 use super::Client;
 use super::convert::{self, DecodeError, next_page, required};
-use super::error::Error;
-use super::method::{Describe, ListContended, ListLocks};
-use super::outcome::LiveGrant;
+use crate::base::error::Error;
+use crate::base::outcome::LiveGrant;
+use crate::transport::method::{Describe, ListContended, ListLocks};
 
 /// A resource with its grant and the length of its queue.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,12 +4,11 @@ use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::TokenValue;
 use fencepost_proto::v1;
 
-use super::Client;
-use super::convert;
-use super::cursor::Cursor;
-use super::error::Error;
-use super::method::{Inspect, List};
-use super::outcome::{Inspection, LiveGrant};
+use super::{Client, convert};
+use crate::base::cursor::Cursor;
+use crate::base::error::Error;
+use crate::base::outcome::{Inspection, LiveGrant};
+use crate::transport::method::{Inspect, List};
 
 /// One page of a list of grants.
 #[derive(Debug, Clone, PartialEq, Eq)]

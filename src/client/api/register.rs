@@ -12,8 +12,8 @@ use fencepost_proto::v1::{self, admit_response, report_response};
 
 use super::Client;
 use super::convert::{DecodeError, required};
-use super::error::Error;
-use super::method::{Admit, AdmitOnce, HighWater, Method, Report};
+use crate::base::error::Error;
+use crate::transport::method::{Admit, AdmitOnce, HighWater, Method, Report};
 
 /// The register's decision about a token.
 #[must_use = "write only if the register admitted the token"]
@@ -83,7 +83,7 @@ impl Client {
     ///
     /// The caller must not write after an error, because the mark is then unknown. With
     /// [`EqualTokens::MayWriteAgain`] the call is safe to repeat, and the client retries it until its timeout.
-    /// With [`EqualTokens::Once`] a lost response is an [`UnknownOutcome`](super::ErrorKind::UnknownOutcome):
+    /// With [`EqualTokens::Once`] a lost response is an [`UnknownOutcome`](crate::ErrorKind::UnknownOutcome):
     /// this call may have used up the token, and a second one would then report [`Stale`](AdmitOutcome::Stale).
     pub async fn admit(
         &self,

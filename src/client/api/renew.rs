@@ -9,13 +9,13 @@ use fencepost_core::token::TokenValue;
 use fencepost_proto::v1::{self, release_response, renew_outcome};
 
 use super::Client;
-use super::attempts::Attempts;
-use super::call::Answer;
-use super::clock::BootInstant;
 use super::convert::{self, DecodeError};
-use super::error::Error;
-use super::method::{Release, Renew};
-use super::outcome::{ReleaseOutcome, RenewOutcome, Renewal};
+use crate::base::clock::BootInstant;
+use crate::base::error::Error;
+use crate::base::outcome::{ReleaseOutcome, RenewOutcome, Renewal};
+use crate::call::attempts::Attempts;
+use crate::call::retry::Answer;
+use crate::transport::method::{Release, Renew};
 
 impl Client {
     /// Renews 1 to 400 grants. Each has its own outcome, in the order of `renewals`. To change a TTL, see
@@ -28,7 +28,7 @@ impl Client {
         self.renew_with(self.attempts::<Renew>(), renewals).await
     }
 
-    pub(super) async fn renew_with(
+    pub(crate) async fn renew_with(
         &self,
         mut attempts: Attempts,
         renewals: &[Renewal],
@@ -44,7 +44,7 @@ impl Client {
 
     /// As [`renew`](Self::renew), but asks only one node, and waits for its answer for `timeout`. If there is none
     /// after `patience`, this calls `on_silence`, and further renewals avoid the node.
-    pub(super) async fn renew_once(
+    pub(crate) async fn renew_once(
         &self,
         renewals: &[Renewal],
         patience: Duration,
@@ -126,7 +126,7 @@ impl Client {
         self.release_within(&grant, self.timeout).await
     }
 
-    pub(super) async fn release_within(
+    pub(crate) async fn release_within(
         &self,
         grant: &Renewal,
         timeout: Duration,

@@ -8,10 +8,12 @@ use fencepost_core::sequencer::Sequencer;
 use fencepost_proto::v1;
 use serde_json::{Map, Value};
 
-use super::attempts::Attempts;
 use super::holder::{owner_of, parse_owner};
-use super::method::{Inspect, Release, Renew};
-use super::{Client, Error, ReleaseOutcome, RenewOutcome, Renewal, ResumeError, convert};
+use super::{Client, convert};
+use crate::base::error::Error;
+use crate::base::outcome::{ReleaseOutcome, Renewal};
+use crate::call::attempts::Attempts;
+use crate::transport::method::{Inspect, Release};
 
 /// The longest ticket that the client reads. One with the longest names has about 1 KiB.
 const BYTES_MAX: usize = 4096;
@@ -42,7 +44,7 @@ impl Ticket {
     }
 
     /// Names the grant, and keeps its TTL.
-    fn renewal(&self) -> Renewal {
+    pub(crate) fn renewal(&self) -> Renewal {
         Renewal {
             resource: self.sequencer.resource.clone(),
             holder: self.holder.clone(),
@@ -104,25 +106,6 @@ fn field<T: FromStr<Err: fmt::Display>>(
 }
 
 impl Client {
-    /// Keeps a [ticket](crate::HeldLock::detach) valid for another `keep`, counted from now. The ticket stays the same, so
-    /// the call is safe to repeat. Neither a failure nor dropping the future releases the lock.
-    ///
-    /// # Errors
-    ///
-    /// As for [`resume`](Self::resume): [`ResumeError::Refused`] if the ticket was used or has ended, and
-    /// [`ResumeError::Failed`] if it is damaged or from another issuer, or if no node answers.
-    pub async fn renew_ticket(&self, ticket: &str) -> Result<(), ResumeError> {
-        let mut attempts = self.attempts::<Renew>();
-        let ticket = Ticket::from_argument(attempts.operation, ticket)?;
-        self.check_issuer(&ticket, &mut attempts).await?;
-        let how = match self.renew_with(attempts, &[ticket.renewal()]).await?[0] {
-            RenewOutcome::Renewed { .. } => return Ok(()),
-            RenewOutcome::Ended(ended) => Some(ended.how),
-            RenewOutcome::Unknown => None,
-        };
-        Err(ResumeError::refused(&ticket.sequencer.resource, how))
-    }
-
     /// Returns a ticket for the lock on `resource` if it has this [owner](crate::Hold::owner). Returns `None` if the
     /// resource is free or has another holder.
     ///

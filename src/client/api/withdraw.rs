@@ -6,14 +6,13 @@ use fencepost_core::grant::LeftHow;
 use fencepost_proto::v1::{self, withdraw_response::Outcome};
 use tokio::runtime::Handle;
 
-use super::Client;
-use super::attempts::Attempts;
-use super::cleanup::{Job, Request};
-use super::convert;
-use super::error::{Error, ErrorKind};
-use super::method::Withdraw;
-use super::outcome::{Renewal, WithdrawOutcome};
-use super::request::{AcquireRequest, Withdrawal};
+use super::{Client, convert};
+use crate::base::error::{Error, ErrorKind};
+use crate::base::outcome::{Renewal, WithdrawOutcome};
+use crate::base::request::{AcquireRequest, Withdrawal};
+use crate::call::attempts::Attempts;
+use crate::leases::cleanup::{Job, Request};
+use crate::transport::method::Withdraw;
 
 impl Client {
     /// Withdraws `request`: leaves the queue if it waits there. A grant is not changed; if there is one
@@ -60,7 +59,7 @@ impl Client {
     }
 
     /// Withdraws `request` without waiting for the outcome.
-    pub(super) fn withdraw_in_background(&self, request: &mut AcquireRequest, runtime: &Handle) {
+    pub(crate) fn withdraw_in_background(&self, request: &mut AcquireRequest, runtime: &Handle) {
         let withdrawal = request.withdrawal();
         let lifetime = request.ttl.as_duration().saturating_add(request.wait);
         // The withdrawal uses up the request id, so the next call needs a new one.
@@ -103,7 +102,7 @@ impl Client {
 }
 
 /// Withdraws a request if the future that sends it is dropped.
-pub(super) struct WithdrawOnDrop<'a> {
+pub(crate) struct WithdrawOnDrop<'a> {
     client: &'a Client,
     /// `None` once disarmed.
     request: Option<&'a mut AcquireRequest>,
@@ -116,7 +115,7 @@ impl<'a> WithdrawOnDrop<'a> {
     /// # Panics
     ///
     /// Outside of a tokio runtime.
-    pub(super) fn new(
+    pub(crate) fn new(
         client: &'a Client,
         request: &'a mut AcquireRequest,
         attempts: &'a mut Attempts,
@@ -129,7 +128,7 @@ impl<'a> WithdrawOnDrop<'a> {
         }
     }
 
-    pub(super) fn parts(&mut self) -> (&mut Attempts, &mut AcquireRequest) {
+    pub(crate) fn parts(&mut self) -> (&mut Attempts, &mut AcquireRequest) {
         let request = self.request.as_mut();
         (
             self.attempts,
@@ -138,7 +137,7 @@ impl<'a> WithdrawOnDrop<'a> {
     }
 
     /// The call has ended, so there is nothing to withdraw.
-    pub(super) fn disarm(mut self) -> &'a mut AcquireRequest {
+    pub(crate) fn disarm(mut self) -> &'a mut AcquireRequest {
         self.request
             .take()
             .expect("only disarm and drop take the request")

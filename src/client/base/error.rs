@@ -3,11 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use fencepost_core::grant::ClusterId;
 use fencepost_proto::failure::{Effect, Failure, Reason};
 
 use super::address::Address;
 use super::cursor::Cursor;
-use super::known_cluster::ClusterMismatch;
 
 /// A failed call. A regular outcome, such as a lock that another holder has, is not an error.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub enum ErrorKind {
     /// A response of a node is not valid. Its version may not be compatible with this client.
     BadAnswer,
     /// The event history no longer contains the cursor of a watch, so events would be missing. Read the current
-    /// state with [`Client::list`](super::Client::list), and start a new watch.
+    /// state with [`Client::list`](crate::Client::list), and start a new watch.
     HistoryLost {
         /// The oldest cursor that the node still has, if it named one.
         oldest: Option<Box<Cursor>>,
@@ -64,6 +64,24 @@ pub enum ErrorKind {
     /// The cluster may have forgotten the request id. Callers do not see this: the client retries under a new
     /// id.
     TooOld,
+}
+
+/// The endpoints of one client belong to different clusters.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}; {second_endpoint} belongs to cluster {second}", .first_endpoint.as_ref().map_or_else(
+    || format!("only cluster {first} may answer"),
+    |endpoint| format!("the endpoints belong to different clusters: {endpoint} to cluster {first}"),
+))]
+pub struct ClusterMismatch {
+    /// The cluster that this client belongs to: the one set with [`Options::cluster`](crate::Options::cluster),
+    /// or else the one that answered first.
+    pub first: ClusterId,
+    /// The endpoint that answered first; `None` if the cluster was set in the options and has not answered.
+    pub first_endpoint: Option<Address>,
+    /// The other cluster.
+    pub second: ClusterId,
+    /// The endpoint that belongs to it. It equals the first one if the cluster at that address was replaced.
+    pub second_endpoint: Address,
 }
 
 /// How one attempt failed.
@@ -212,7 +230,7 @@ impl Error {
     /// Returns whether the same call can succeed later without a change to the request or the cluster.
     ///
     /// If [`can_have_had_effect`](Self::can_have_had_effect) is also true, retry an acquire with the same
-    /// [`AcquireRequest`](super::AcquireRequest). Other calls are safe to repeat.
+    /// [`AcquireRequest`](crate::AcquireRequest). Other calls are safe to repeat.
     #[must_use]
     pub fn may_retry(&self) -> bool {
         match self.0.kind {

@@ -72,7 +72,7 @@ pub struct AcquiredGrant {
     pub replayed: bool,
     /// When it was granted, in milliseconds since 1970 on the leader's wall clock. For display only.
     pub granted_at_unix_ms: u64,
-    pub(super) safe_until: Option<BootInstant>,
+    pub(crate) safe_until: Option<BootInstant>,
 }
 
 impl AcquiredGrant {
@@ -88,7 +88,7 @@ impl AcquiredGrant {
         self.safe_until
     }
 
-    /// The argument for [`Client::renew`](super::Client::renew) that keeps the grant's TTL.
+    /// The argument for [`Client::renew`](crate::Client::renew) that keeps the grant's TTL.
     #[must_use]
     pub fn renewal(&self) -> Renewal {
         Renewal {

@@ -13,20 +13,20 @@ use super::clock::BootInstant;
 /// A request to acquire a resource: holder, TTL, wait and request id.
 ///
 /// All attempts of one request have a single effect and a single answer. If a call fails and [can have had an
-/// effect](super::Error::can_have_had_effect), call [`Client::acquire_with`](super::Client::acquire_with) again
+/// effect](crate::Error::can_have_had_effect), call [`Client::acquire_with`](crate::Client::acquire_with) again
 /// with the same request, so that only one of the attempts takes effect. After a refusal, the next call uses a
 /// new request id.
 #[derive(Debug, Clone)]
 pub struct AcquireRequest {
-    pub(super) resource: ResourceName,
-    pub(super) holder: Holder,
-    pub(super) ttl: Ttl,
+    pub(crate) resource: ResourceName,
+    pub(crate) holder: Holder,
+    pub(crate) ttl: Ttl,
     /// The longest wait in the queue.
-    pub(super) wait: Duration,
+    pub(crate) wait: Duration,
     /// The wait that all attempts under the current request id carry. It is shorter than `wait` if the cluster
     /// had forgotten an earlier id.
-    pub(super) sent_wait: Duration,
-    pub(super) key: RequestKey,
+    pub(crate) sent_wait: Duration,
+    pub(crate) key: RequestKey,
     /// When this process sent the first attempt.
     pub(super) first_sent: Option<BootInstant>,
     /// An earlier process has sent attempts, at an unknown time.
@@ -34,11 +34,11 @@ pub struct AcquireRequest {
     /// The id is not new, and its earlier attempts were not counted.
     is_uncounted: bool,
     /// An earlier attempt may have taken effect.
-    pub(super) outcome_unknown: bool,
+    pub(crate) outcome_unknown: bool,
 }
 
 impl AcquireRequest {
-    pub(super) fn new(
+    pub(crate) fn new(
         resource: ResourceName,
         holder: Holder,
         ttl: Ttl,
@@ -100,7 +100,7 @@ impl AcquireRequest {
         &self.key
     }
 
-    pub(super) fn reset(&mut self, request_id: RequestId, asked_at: Option<AskedAt>) {
+    pub(crate) fn reset(&mut self, request_id: RequestId, asked_at: Option<AskedAt>) {
         self.key = RequestKey::new(request_id);
         self.key.asked_at = asked_at;
         self.sent_wait = self.wait;
@@ -109,7 +109,7 @@ impl AcquireRequest {
         self.is_uncounted = false;
     }
 
-    pub(super) fn to_message(&self) -> v1::AcquireRequest {
+    pub(crate) fn to_message(&self) -> v1::AcquireRequest {
         v1::AcquireRequest {
             resource: self.resource.to_string(),
             holder: self.holder.to_string(),
@@ -127,7 +127,7 @@ impl AcquireRequest {
         }
     }
 
-    pub(super) fn withdrawal(&self) -> Withdrawal {
+    pub(crate) fn withdrawal(&self) -> Withdrawal {
         Withdrawal {
             resource: self.resource.clone(),
             holder: self.holder.clone(),
@@ -136,26 +136,26 @@ impl AcquireRequest {
     }
 
     /// Counts an attempt that is sent at `now`.
-    pub(super) fn count_send(&mut self, now: BootInstant) {
+    pub(crate) fn count_send(&mut self, now: BootInstant) {
         self.key.attempts = self.key.attempts.saturating_add(1);
         self.first_sent.get_or_insert(now);
     }
 
     /// When the first attempt was sent; `None` if that is not known here.
-    pub(super) fn known_start(&self) -> Option<BootInstant> {
+    pub(crate) fn known_start(&self) -> Option<BootInstant> {
         self.first_sent.filter(|_| !self.resumed)
     }
 }
 
 #[derive(Clone)]
-pub(super) struct Withdrawal {
-    pub(super) resource: ResourceName,
-    pub(super) holder: Holder,
+pub(crate) struct Withdrawal {
+    pub(crate) resource: ResourceName,
+    pub(crate) holder: Holder,
     key: RequestKey,
 }
 
 impl Withdrawal {
-    pub(super) fn to_message(&self) -> v1::WithdrawRequest {
+    pub(crate) fn to_message(&self) -> v1::WithdrawRequest {
         v1::WithdrawRequest {
             resource: self.resource.to_string(),
             holder: self.holder.to_string(),
@@ -170,9 +170,9 @@ impl Withdrawal {
 /// the number of attempts. The text form is `id/cluster/index/sends`, or only the hexadecimal id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestKey {
-    pub(super) request_id: RequestId,
-    pub(super) asked_at: Option<AskedAt>,
-    pub(super) attempts: u32,
+    pub(crate) request_id: RequestId,
+    pub(crate) asked_at: Option<AskedAt>,
+    pub(crate) attempts: u32,
 }
 
 impl RequestKey {

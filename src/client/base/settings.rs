@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use fencepost_core::grant::ClusterId;
 
-use crate::events::{Event, Listener};
+use super::address::AddressError;
+use super::events::{Event, Listener};
 
-/// Options of a [`Client`](super::Client). The defaults suit a cluster in one region.
+/// Options of a [`Client`](crate::Client). The defaults suit a cluster in one region.
 #[derive(Debug, Clone)]
 pub struct Options {
     pub(crate) timeout: Duration,
@@ -29,6 +30,25 @@ pub struct Options {
     pub(crate) access_token: Option<PathBuf>,
     #[cfg(feature = "tls")]
     pub(crate) tls_check_interval: Option<Duration>,
+}
+
+/// Why a client cannot be created.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SettingsError {
+    /// The list of endpoints is empty.
+    #[error("no endpoint is given: name at least one node as host:port")]
+    Empty,
+    /// An endpoint is not a valid address.
+    #[error(transparent)]
+    Address(#[from] AddressError),
+    /// A file for TLS, or a variable that `Options::from_env` has read, cannot be used. The message says which one, and
+    /// why.
+    #[error("{0}")]
+    Tls(String),
+    /// The operating system cannot start the thread for the listener.
+    #[error("cannot start a thread: {0}")]
+    Thread(String),
 }
 
 /// The maximum number of connections to one node. A node serves thousands of connections, and a client needs

@@ -1,10 +1,10 @@
 //! The state of one call over all of its attempts: deadline, nodes tried, last failure.
 
-use super::address::Address;
-use super::backoff::BackoffReason;
-use super::clock::BootInstant;
-use super::error::{Cause, Error, ErrorKind, NextStep};
-use super::method::RetryPolicy;
+use crate::base::address::Address;
+use crate::base::backoff::BackoffReason;
+use crate::base::clock::BootInstant;
+use crate::base::error::{Cause, Error, ErrorKind, NextStep};
+use crate::transport::method::RetryPolicy;
 use fencepost_proto::failure::Reason;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -136,7 +136,8 @@ impl Attempts {
         self
     }
 
-    /// Returns whether the next attempt is [new work](super::slow_nodes). A request that may be in a queue is urgent.
+    /// Returns whether the next attempt is [new work](crate::routing::slow_nodes). A request that may be in a queue is
+    /// urgent.
     pub(crate) fn is_new_work(&self) -> bool {
         self.is_new_work && !(self.wait_deadline.is_some() && self.outcome_unknown)
     }

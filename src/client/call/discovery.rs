@@ -15,12 +15,12 @@ use fencepost_proto::v1::{StatusRequest, StatusResponse};
 use tokio::task::{JoinError, JoinSet};
 use tracing::warn;
 
-use super::address::Address;
 use super::attempts::{AttemptError, Attempts};
-use super::error::{Cause, Error, ErrorKind, NextStep};
-use super::known_cluster::{ClusterConflict, ClusterMismatch, Succession};
-use super::method::{Method, Release, Renew, ShowStatus, Withdraw};
-use super::shared::Shared;
+use super::state::Shared;
+use crate::base::address::Address;
+use crate::base::error::{Cause, ClusterMismatch, Error, ErrorKind, NextStep};
+use crate::routing::known_cluster::{ClusterConflict, Succession};
+use crate::transport::method::{Method, Release, Renew, ShowStatus, Withdraw};
 
 /// How long the other endpoints may take once one has answered, so that a failed node does not delay each new
 /// client. A later answer still counts: if it comes from another cluster, further calls fail.
@@ -125,7 +125,13 @@ impl Shared {
             Some(Succession::ReplacedBy(new, above)) => {
                 let (old, new_id) = (other.first, new.id);
                 self.log.write(move || {
-                    warn!(%old, new = %new_id, "the cluster was replaced by a new one, so all leases are lost");
+                    // Not below `fencepost::call`, whose warnings the command line shows.
+                    warn!(
+                        target: "fencepost::discovery",
+                        %old,
+                        new = %new_id,
+                        "the cluster was replaced by a new one, so all leases are lost"
+                    );
                 });
                 view.router.forget_cluster();
                 view.member_lists.forget_cluster();

@@ -3,24 +3,24 @@
 //! The first `Status` calls bring a list of the members, and a background task reads it again. That task changes nothing
 //! else: a node that has lost its cluster still answers `Status`, and must not look healthy because of it.
 //!
-//! A learned address has the TLS settings of the endpoints, and calls try it only after them.
+//! A learned address has the TLS settings of the endpoints, and calls try it only after them. [`member_lists`] says
+//! when an endpoint is *outdated*.
 //!
-//! An endpoint is *outdated* if no member advertises it, and it has not answered as a present member, as an alias or a proxy
-//! does. The router avoids such endpoints.
+//! [`member_lists`]: crate::routing::member_lists
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_proto::v1::{Member, StatusRequest, StatusResponse};
+use fencepost_proto::v1::{StatusRequest, StatusResponse};
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::address::Address;
-use super::clock::BootInstant;
-use super::method::{Method, ShowStatus};
-use super::shared::Shared;
+use super::state::Shared;
+use crate::base::address::Address;
+use crate::base::clock::BootInstant;
+use crate::routing::member_lists::advertises;
+use crate::transport::method::{Method, ShowStatus};
 
 /// How often a client that is in use reads the members.
 pub(crate) const MEMBERS_INTERVAL: Duration = Duration::from_secs(60);
@@ -31,82 +31,6 @@ pub(crate) const MEMBERS_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// How long an endpoint that looks outdated has to answer as a member, before the client warns.
 const OUTDATED_GRACE: Duration = Duration::from_secs(1);
-
-/// What the client knows about the lists of members so far. The router has their addresses.
-#[derive(Default)]
-pub(crate) struct MemberLists {
-    /// When the last read began. `None` before the first list, and so always if the client does not follow the members.
-    read_at: Option<BootInstant>,
-    /// The applied index of the last list.
-    applied_index: Option<u64>,
-    /// The last current list.
-    members: Vec<Member>,
-    /// The endpoints whose last answer came from a node that advertises another address, with the id of that node.
-    aliases: BTreeMap<Address, u64>,
-    /// The endpoints that have ever answered for this cluster, or that a member has advertised.
-    confirmed: BTreeSet<Address>,
-    /// An endpoint has answered as the member that advertises it, so there is no proxy or translated port.
-    is_direct: bool,
-    has_warned: bool,
-}
-
-/// Makes all tasks of a client share their reads.
-#[derive(Default)]
-pub(crate) struct MemberReads {
-    reading: Arc<tokio::sync::Mutex<()>>,
-    /// The waiting call that has this lock starts the reads.
-    polling: tokio::sync::Mutex<()>,
-}
-
-fn advertises(member: &Member, address: &Address) -> bool {
-    member.client_address.eq_ignore_ascii_case(address.as_str())
-}
-
-impl MemberLists {
-    /// Accepts any next list, because the cluster was replaced by another one.
-    pub(crate) fn forget_cluster(&mut self) {
-        self.applied_index = None;
-        self.members.clear();
-        self.aliases.clear();
-        self.confirmed.clear();
-    }
-
-    /// Returns whether the endpoint has led to this cluster, and is outdated now. Any server may have its address by now.
-    /// At an endpoint that has never led here, another cluster is a mistake in the settings.
-    pub(crate) fn has_left(&self, endpoint: &Address) -> bool {
-        self.confirmed.contains(endpoint)
-            && !self.outdated(std::slice::from_ref(endpoint)).is_empty()
-    }
-
-    /// Records that the node `node_id` has sent the list `members` through `endpoint`.
-    fn record_sender(&mut self, endpoint: &Address, node_id: u64, members: &[Member]) {
-        let is_sender = |member: &Member| member.node_id == node_id && advertises(member, endpoint);
-        if members.iter().any(is_sender) {
-            self.is_direct = true;
-            self.aliases.remove(endpoint);
-        } else {
-            self.aliases.insert(endpoint.clone(), node_id);
-        }
-    }
-
-    fn outdated(&self, endpoints: &[Address]) -> Vec<Address> {
-        if !self.is_direct || self.members.is_empty() {
-            return Vec::new();
-        }
-        let leads_to = |endpoint, member: &Member| {
-            advertises(member, endpoint) || self.aliases.get(endpoint) == Some(&member.node_id)
-        };
-        let is_outdated = |endpoint| !self.members.iter().any(|it| leads_to(endpoint, it));
-        let outdated = endpoints.iter().filter(|endpoint| is_outdated(*endpoint));
-        outdated.cloned().collect()
-    }
-
-    /// Returns whether some member is not among the `endpoints`.
-    fn has_others(&self, endpoints: &[Address]) -> bool {
-        let is_endpoint = |member| endpoints.iter().any(|it| advertises(member, it));
-        !self.members.iter().all(is_endpoint)
-    }
-}
 
 impl Shared {
     /// Takes the members from a `status` of the known cluster. Returns false if the list may be outdated.
@@ -185,7 +109,9 @@ impl Shared {
         let members = addresses.collect::<Vec<_>>().join(",");
         drop(guard);
         self.log.write(move || {
+            // The command line shows the warnings of this target.
             warn!(
+                target: "fencepost::members",
                 ?endpoints,
                 members,
                 "the endpoints are outdated: set them to the members, which the client forgets at a restart"
@@ -263,50 +189,5 @@ impl Shared {
             self.refresh_members(interval, self.clock.now());
             sleep(interval).await;
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The outdated ones among the endpoints `a:1` and `b:1`, which have answered as the nodes 1 and 2 with the list `first`.
-    /// The members of a list have the ids 1, 2 and so on, and `-` has left.
-    fn outdated(first: &str, last: &str) -> Vec<String> {
-        let members = |list: &str| -> Vec<Member> {
-            let present = list.split(' ').zip(1..).filter(|(it, _)| *it != "-");
-            let member = |(address, node_id): (&str, u64)| Member {
-                node_id,
-                client_address: address.to_owned(),
-                ..Member::default()
-            };
-            present.map(member).collect()
-        };
-        let endpoints = ["a:1", "b:1"].map(|endpoint| endpoint.parse().unwrap());
-        let mut lists = MemberLists::default();
-        for (endpoint, node_id) in endpoints.iter().zip(1..) {
-            lists.record_sender(endpoint, node_id, &members(first));
-        }
-        lists.members = members(last);
-        let outdated = lists.outdated(&endpoints);
-        outdated.iter().map(Address::to_string).collect()
-    }
-
-    #[test]
-    fn an_endpoint_is_outdated_when_its_member_leaves_or_moves() {
-        assert!(outdated("a:1 b:1", "A:1 b:1 c:1").is_empty());
-        assert_eq!(outdated("a:1 b:1", "- b:1 c:1"), ["a:1"]);
-        assert_eq!(outdated("a:1 b:1", "a:1 c:1"), ["b:1"]);
-    }
-
-    #[test]
-    fn an_alias_is_outdated_only_when_its_member_leaves() {
-        assert!(outdated("a:1 c:1", "a:1 c:1").is_empty());
-        assert_eq!(outdated("a:1 c:1", "a:1 - d:1"), ["b:1"]);
-    }
-
-    #[test]
-    fn the_endpoints_of_a_proxy_are_never_outdated() {
-        assert!(outdated("a:2 b:2", "- - c:1 a:1").is_empty());
     }
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use super::address::Address;
 use super::attempts::{AttemptError, Attempts};
-use super::error::{Error, ErrorKind, NextStep};
-use super::shared::Shared;
+use super::state::Shared;
+use crate::base::address::Address;
+use crate::base::error::{Error, ErrorKind, NextStep};
 
 /// For this long after a response of another cluster, new work fails without a call.
 const RECHECK_AFTER: Duration = Duration::from_secs(1);

@@ -1,28 +1,25 @@
 //! Reads responses: learns the leader and the cluster from each, and decides what a failed attempt means.
 
-use std::error::Error as _;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::ResponseHeader;
-use tonic::{Code, ConnectError, Status};
+use tonic::{Code, Status};
 
-use super::address::Address;
 use super::attempts::{AttemptError, RECALL_AGE_MIN};
-use super::clock::BootInstant;
-use super::credentials::tls::tls_failure;
-use super::error::{Cause, ErrorKind, NextStep, is_outcome_unknown, is_recall, next_step};
-use super::known_cluster::{self, ClusterConflict, HeaderError};
-use super::pipeline::SILENT;
-use super::router::Router;
-use super::shared::{ClusterView, Shared};
+use super::state::{ClusterView, Shared};
+use crate::base::address::Address;
+use crate::base::clock::BootInstant;
+use crate::base::error::{Cause, ErrorKind, NextStep, is_outcome_unknown, is_recall, next_step};
+use crate::routing::known_cluster::{self, ClusterConflict, HeaderError};
+use crate::routing::router::Router;
+use crate::transport::credentials::tls::tls_failure;
+use crate::transport::failure::{is_connect_error, root_cause};
+use crate::transport::pipeline::SILENT;
 
 /// The error of h2 for an answer of HTTP/1.
 const HTTP1_AS_FRAME: &str = "frame with invalid size";
-
-/// The error of h2 for RST_STREAM.
-const RESET_RECEIVED: &str = "stream error received";
 
 impl Shared {
     /// Checks the header of a response and learns the leader from it. Here and below, `sent` is when the attempt began.
@@ -352,32 +349,4 @@ fn node_error(failure: &Failure, address: &Address) -> AttemptError {
 pub(crate) fn is_timeout(status: &Status) -> bool {
     let is_timeout = matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded);
     is_timeout && Failure::from_status(status).is_none()
-}
-
-/// Returns whether no connection could be made, so that nothing was sent.
-pub(crate) fn is_connect_error(status: &Status) -> bool {
-    let mut source = status.source();
-    while let Some(error) = source {
-        if error.is::<ConnectError>() {
-            return true;
-        }
-        source = error.source();
-    }
-    false
-}
-
-/// Returns whether the other side has ended or reset a call, and its connection is intact.
-pub(crate) fn is_end_of_call(status: &Status) -> bool {
-    status.source().is_none() || root_cause(status).starts_with(RESET_RECEIVED)
-}
-
-/// The innermost cause of a failed connection: the error of the operating system.
-fn root_cause(status: &Status) -> String {
-    let Some(mut error) = status.source() else {
-        return status.message().to_owned();
-    };
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }

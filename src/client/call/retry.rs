@@ -9,18 +9,18 @@ use std::time::Duration;
 use tokio::sync::SemaphorePermit;
 use tracing::warn;
 
-use super::address::Address;
 use super::attempts::{AttemptError, Attempts};
-use super::backoff;
-use super::clock::BootInstant;
-use super::error::{Cause, Error, NextStep};
 use super::members::{MEMBERS_INTERVAL, MEMBERS_INTERVAL_MIN};
-use super::method::Method;
-use super::pipeline::OperationError;
 use super::response;
-use super::router::Router;
-use super::shared::Shared;
-use super::slow_nodes::Pace;
+use super::state::Shared;
+use crate::base::address::Address;
+use crate::base::backoff;
+use crate::base::clock::BootInstant;
+use crate::base::error::{Cause, Error, NextStep};
+use crate::routing::router::Router;
+use crate::routing::slow_nodes::Pace;
+use crate::transport::method::Method;
+use crate::transport::pipeline::OperationError;
 
 /// Two timers with the same duration that start together may fire this far apart.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
@@ -349,7 +349,8 @@ impl Shared {
         if attempts.is_warning_due(now, self.options.timeout) {
             let error = self.timeout_error(attempts);
             self.log.write(move || {
-                warn!(%error, "no node can process a call; retrying until its wait ends");
+                // The command line shows the warnings of this target.
+warn!(target: "fencepost::call", %error, "no node can process a call; retrying until its wait ends");
             });
         }
     }

@@ -7,27 +7,31 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 
-use super::address::Address;
 use super::attempts::Attempts;
-use super::cleanup::Cleanup;
-use super::clock::{BootInstant, Clock};
-use super::connections::Connections;
-use super::error::{Cause, Error, ErrorKind};
-use super::events::EventQueue;
-use super::hold::{SLOT_WATCHES_MAX, SharedLockWarnings, SlotCallers};
-use super::known_cluster::{ClusterConflict, KnownCluster};
-use super::log::Log;
-use super::members::{MemberLists, MemberReads};
-use super::method::Method;
-use super::retry_budget::RetryBudget;
-use super::rng::Rng;
-use super::router::Router;
-use super::settings::Options;
-use super::slow_nodes::SlowNodes;
+use crate::base::address::Address;
+use crate::base::clock::{BootInstant, Clock};
+use crate::base::error::{Cause, Error, ErrorKind};
+use crate::base::events::EventQueue;
+use crate::base::log::Log;
+use crate::base::rng::Rng;
+use crate::base::settings::Options;
+use crate::leases::cleanup::Cleanup;
+use crate::leases::slot_callers::SlotCallers;
+use crate::routing::known_cluster::{ClusterConflict, KnownCluster};
+use crate::routing::member_lists::MemberLists;
+use crate::routing::retry_budget::RetryBudget;
+use crate::routing::router::Router;
+use crate::routing::slow_nodes::SlowNodes;
+use crate::transport::connections::Connections;
+use crate::transport::method::Method;
 
 /// The maximum number of attempts of new work at a slow node, for each connection. A late node hardly reads a connection on
 /// which about 256 calls wait for their turn, and renewals would wait behind the others.
 const SLOW_ATTEMPTS_MAX: usize = 128;
+
+/// How many watches of semaphores and shared locks one client keeps. By default, a node allows 1,000 watches for all
+/// clients together.
+const SLOT_WATCHES_MAX: usize = 64;
 
 pub(crate) struct Shared {
     pub(crate) options: Options,
@@ -72,6 +76,21 @@ pub(crate) struct ClusterView {
     pub(crate) member_lists: MemberLists,
     pub(crate) slow_nodes: SlowNodes,
     pub(crate) retry_budget: RetryBudget,
+}
+
+/// Makes all tasks of a client share their reads.
+#[derive(Default)]
+pub(crate) struct MemberReads {
+    pub(super) reading: Arc<tokio::sync::Mutex<()>>,
+    /// The waiting call that has this lock starts the reads.
+    pub(super) polling: tokio::sync::Mutex<()>,
+}
+
+/// The warnings about shared locks that a client has given. It gives each once.
+#[derive(Default)]
+pub(crate) struct SharedLockWarnings {
+    pub(crate) minimum_hold: AtomicBool,
+    pub(crate) final_slash: AtomicBool,
 }
 
 impl Shared {

@@ -7,7 +7,8 @@ use fencepost_core::resource::ResourceName;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use super::{Client, Hold, Resume};
+use super::{Hold, Resume};
+use crate::api::Client;
 
 /// A client for programs without async code. It renews the leases on a separate thread.
 ///
@@ -26,7 +27,7 @@ use super::{Client, Hold, Resume};
 /// ```
 ///
 /// Dropping the client waits until all dropped locks are released, for at most the
-/// [timeout](super::Options::timeout). Locks that are still held are lost: keep the client for as long as you need
+/// [timeout](crate::Options::timeout). Locks that are still held are lost: keep the client for as long as you need
 /// them.
 pub struct BlockingClient {
     client: Client,

@@ -3,10 +3,12 @@
 use fencepost_core::grant::Ttl;
 
 use super::handle::{HeldLock, Ownership};
-use super::lost::{LockLost, LossReason};
-use super::schedule::longest_resend_delay;
-use crate::method::Renew;
-use crate::{Error, RenewOutcome, Renewal, Ticket};
+use crate::api::ticket::Ticket;
+use crate::base::error::Error;
+use crate::base::outcome::{RenewOutcome, Renewal};
+use crate::leases::lost::{LockLost, LossReason};
+use crate::leases::schedule::longest_resend_delay;
+use crate::transport::method::Renew;
 
 /// Why a lock was not [detached](HeldLock::detach).
 #[derive(Debug, thiserror::Error)]

@@ -3,8 +3,10 @@
 use fencepost_core::grant::{EndedHow, LeftHow};
 use fencepost_core::resource::ResourceName;
 
-use super::lost::{LockLost, LossReason};
-use crate::{Client, EndedGrant, Error, ErrorKind, HeldBy, LiveGrant};
+use crate::api::Client;
+use crate::base::error::{Error, ErrorKind};
+use crate::base::outcome::{EndedGrant, HeldBy, LiveGrant};
+use crate::leases::lost::{LockLost, LossReason};
 
 /// Why a [`Hold`](super::Hold) did not result in a lock.
 #[derive(Debug, thiserror::Error)]

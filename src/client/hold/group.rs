@@ -15,9 +15,13 @@ use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
 use futures_util::future::{join_all, select_all, try_join_all};
 
-use super::{HeldLock, Hold, HoldError, HolderChoice, LockLost, PendingHold};
-use crate::cleanup::BRIEF_WAIT;
-use crate::{BootInstant, Client, Error, ErrorKind, ReleaseOutcome};
+use super::{HeldLock, Hold, HoldError, HolderChoice, PendingHold};
+use crate::api::Client;
+use crate::base::clock::BootInstant;
+use crate::base::error::{Error, ErrorKind};
+use crate::base::outcome::ReleaseOutcome;
+use crate::leases::cleanup::BRIEF_WAIT;
+use crate::leases::lost::LockLost;
 
 /// The most resources of one hold. It blocks each of them while it acquires the later ones.
 const RESOURCES_MAX: usize = 64;

@@ -14,14 +14,15 @@ use fencepost_core::token::Token;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
-use crate::cleanup::{CleanupResult, Job, Request};
-use crate::clock::BootInstant;
-use crate::{AcquiredGrant, Client, Error, ErrorKind, ReleaseOutcome};
-
-use super::lease::{Lease, LeaseState};
-use super::lost::{LockLost, LossReason};
-use super::renewer::Renewer;
-use super::schedule::LeaseId;
+use super::renewer;
+use crate::api::Client;
+use crate::base::clock::BootInstant;
+use crate::base::error::{Error, ErrorKind};
+use crate::base::outcome::{AcquiredGrant, ReleaseOutcome};
+use crate::leases::cleanup::{CleanupResult, Job, Request};
+use crate::leases::lease::{Lease, LeaseState};
+use crate::leases::lost::{LockLost, LossReason};
+use crate::leases::schedule::LeaseId;
 
 /// A held lock. The client renews its lease in the background, after each third of the TTL and then again
 /// until a renewal succeeds. Renewals stop when the handle is [released](Self::release) or dropped, or when
@@ -55,7 +56,7 @@ pub(super) enum Ownership {
 impl HeldLock {
     pub(super) fn new(client: &Client, grant: AcquiredGrant) -> Self {
         let lease = Arc::new(Lease::new(grant, client.now()));
-        let id = Renewer::keep(client, Arc::clone(&lease));
+        let id = renewer::keep(client, Arc::clone(&lease));
         Self {
             client: client.clone(),
             lease,

@@ -4,11 +4,11 @@ use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::Token;
 use fencepost_proto::v1;
 
-use crate::backoff::RETRY_DELAY;
-use crate::convert;
-use crate::error::{Error, ErrorKind};
-use crate::method::Inspect;
-use crate::{Change, Client, EventBatch, Watch, WatchOptions};
+use crate::api::watch::{Change, EventBatch, Watch, WatchOptions};
+use crate::api::{Client, convert};
+use crate::base::backoff::RETRY_DELAY;
+use crate::base::error::{Error, ErrorKind};
+use crate::transport::method::Inspect;
 
 /// The holder of a resource, with its token.
 #[derive(Debug, Clone, PartialEq, Eq)]

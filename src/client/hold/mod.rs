@@ -1,36 +1,32 @@
 //! Locks that the client keeps alive in the background.
+//!
+//! A [`Hold`] acquires one resource and returns a [`HeldLock`], whose lease the [`renewer`] extends until it is
+//! released or lost. Semaphores ([`slots`]), several resources ([`group`]) and read-write locks ([`shared_lock`]) are
+//! recipes on top of that: the cluster knows only exclusive locks. [`detach`] and [`resume`] move a lock to another
+//! process, and [`blocking`] serves programs without async code.
 
+mod blocking;
 mod detach;
 mod error;
 mod group;
 mod handle;
 mod holders;
-mod lease;
-mod lost;
 mod pending;
 mod reads;
 mod renewer;
 mod resume;
-mod schedule;
-mod sent_ttls;
 mod shared_lock;
-mod slot_callers;
 mod slot_watch;
 mod slots;
-mod stalls;
 
+pub use blocking::BlockingClient;
 pub use detach::DetachError;
 pub use error::HoldError;
 pub use group::{HeldLocks, HoldAll};
 pub use handle::HeldLock;
 pub use holders::{CurrentHolder, Holders};
-pub use lost::{LockLost, LossReason};
-pub(super) use renewer::Renewer;
 pub use resume::{Resume, ResumeError, TicketRefused, TicketRefusedReason};
-pub(crate) use shared_lock::SharedLockWarnings;
 pub use shared_lock::{HeldExclusive, HoldExclusive, HoldShared, SharedLockNames};
-pub(super) use slot_callers::SlotCallers;
-pub(super) use slot_watch::SLOT_WATCHES_MAX;
 pub use slots::HoldSlot;
 
 use std::fmt;
@@ -42,11 +38,13 @@ use fencepost_core::resource::{Holder, ResourceName};
 use tokio::runtime::Handle;
 use tracing::{info, warn};
 
-use super::cleanup::BRIEF_WAIT;
-use super::clock::BootInstant;
-use super::holder::parse_owner;
-use super::outcome::{AcquireOutcome, AcquiredGrant};
-use super::{Client, Error};
+use crate::api::Client;
+use crate::api::holder::parse_owner;
+use crate::base::clock::BootInstant;
+use crate::base::error::Error;
+use crate::base::outcome::{AcquireOutcome, AcquiredGrant};
+use crate::leases::cleanup::BRIEF_WAIT;
+use crate::leases::lost::LossReason;
 use error::{ClaimError, unclaimed};
 use pending::PendingHold;
 

@@ -7,10 +7,12 @@ use std::time::Duration;
 use fencepost_core::grant::LeftHow;
 use fencepost_core::resource::ResourceName;
 
-use super::{HeldLock, HoldError};
-use crate::events::EventQueue;
-use crate::events::NotAcquiredReason::{self, Busy, Other, Unavailable};
-use crate::{BootInstant, Client, Error, ErrorKind, Event, EventKind, TicketRefused};
+use super::{HeldLock, HoldError, TicketRefused};
+use crate::api::Client;
+use crate::base::clock::BootInstant;
+use crate::base::error::{Error, ErrorKind};
+use crate::base::events::NotAcquiredReason::{self, Busy, Other, Unavailable};
+use crate::base::events::{Event, EventKind, EventQueue};
 
 /// The shortest pause before a waiting hold checks whether the cluster answers. A free resource is granted earlier.
 const OUTAGE_CHECK_DELAY: Duration = Duration::from_millis(100);

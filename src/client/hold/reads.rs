@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use fencepost_core::token::TokenValue;
 
-use crate::{BootInstant, Client, Cursor, Error, LiveGrant};
+use crate::api::Client;
+use crate::base::clock::BootInstant;
+use crate::base::cursor::Cursor;
+use crate::base::error::Error;
+use crate::base::outcome::LiveGrant;
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 

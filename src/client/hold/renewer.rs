@@ -3,143 +3,49 @@
 //! The task runs while there are leases, on the runtime on which the first lock was acquired. If that runtime
 //! shuts down, all leases are marked as lost, so that no lease expires unnoticed.
 
-use super::lease::{Lease, MARGIN_MAX};
-use super::schedule::{DueWork, LeaseId, RenewalBatch, Schedule};
-use crate::cleanup::{Job, Request};
-use crate::clock::BootInstant;
-use crate::{Cause, Client, Error, RenewOutcome, Renewal};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::slew::SlewDetector;
-use fencepost_core::token::TokenValue;
 use fencepost_proto::failure::Reason;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-/// The state that the handles of one client share with its background task.
-#[derive(Default)]
-pub(crate) struct Renewer {
-    state: Mutex<RenewerState>,
-    changed: Notify,
-}
-
-#[derive(Default)]
-struct RenewerState {
-    schedule: Schedule,
-    /// The runtime of the background task, while it runs.
-    runtime: Option<Handle>,
-}
+use crate::api::Client;
+use crate::base::error::{Cause, Error};
+use crate::base::outcome::{RenewOutcome, Renewal};
+use crate::leases::cleanup::{Job, Request};
+use crate::leases::lease::{Lease, MARGIN_MAX};
+use crate::leases::renewer_state::Renewer;
+use crate::leases::schedule::{LeaseId, RenewalBatch};
 
 type BatchResult = Result<Vec<RenewOutcome>, Option<Arc<Error>>>;
 
-impl Renewer {
-    fn state(&self) -> MutexGuard<'_, RenewerState> {
-        // Each change under the lock is complete, so the state is valid even after a panic in another thread.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+/// Begins to renew `lease`.
+pub(super) fn keep(client: &Client, lease: Arc<Lease>) -> LeaseId {
+    let now = client.now();
+    let id = client.renewer.state().schedule.insert(now, lease);
+    wake_task(client);
+    id
+}
 
-    pub(super) fn keep(client: &Client, lease: Arc<Lease>) -> LeaseId {
-        let now = client.now();
-        let id = client.renewer.state().schedule.insert(now, lease);
-        Self::wake_task(client);
-        id
+/// Starts the background task, or wakes it because there is new work.
+fn wake_task(client: &Client) {
+    let runtime = Handle::current();
+    let mut state = client.renewer.state();
+    let was_running = state.runtime.is_some();
+    state.runtime.get_or_insert(runtime);
+    drop(state);
+    if !was_running {
+        // Not under the lock: a runtime that has ended drops the task immediately, and `on_drop` locks.
+        let on_drop = MarkLostOnDrop {
+            renewer: Arc::clone(&client.renewer),
+            finished: false,
+        };
+        tokio::spawn(run(client.clone(), on_drop));
     }
-
-    /// Records the TTLs of renewals that the application is about to send.
-    pub(crate) fn record_ttls(&self, now: BootInstant, renewals: &[Renewal]) {
-        for renewal in renewals {
-            if let Some(ttl) = renewal.ttl {
-                self.state()
-                    .schedule
-                    .record_ttl(now, renewal, ttl.as_duration());
-                self.changed.notify_one();
-            }
-        }
-    }
-
-    /// Limits the deadline of each outcome to the shortest TTL that was sent for its grant.
-    pub(crate) fn limit_deadlines(
-        &self,
-        now: BootInstant,
-        renewals: &[Renewal],
-        outcomes: &mut [RenewOutcome],
-    ) {
-        let mut state = self.state();
-        for (renewal, outcome) in renewals.iter().zip(outcomes) {
-            state.schedule.sent_ttls.limit(now, renewal.token, outcome);
-        }
-    }
-
-    /// See [`Schedule::has_resource`].
-    pub(super) fn has_resource(&self, resource: &ResourceName, any: &Holder) -> bool {
-        self.state().schedule.has_resource(resource, any)
-    }
-
-    /// Forgets the TTLs of a grant that has ended.
-    pub(crate) fn forget_ttls(&self, token: TokenValue) {
-        self.state().schedule.sent_ttls.remove(token);
-    }
-
-    /// Marks all leases as lost if they are renewed on the current runtime, which is about to shut down.
-    pub(crate) fn stop_here(&self) {
-        let mut state = self.state();
-        if state.runtime.as_ref().map(Handle::id) == Some(Handle::current().id()) {
-            state.schedule.lose_all();
-        }
-    }
-
-    /// Starts the background task, or wakes it because there is new work.
-    fn wake_task(client: &Client) {
-        let runtime = Handle::current();
-        let mut state = client.renewer.state();
-        let was_running = state.runtime.is_some();
-        state.runtime.get_or_insert(runtime);
-        drop(state);
-        if !was_running {
-            // Not under the lock: a runtime that has ended drops the task immediately, and `on_drop` locks.
-            let on_drop = MarkLostOnDrop {
-                renewer: Arc::clone(&client.renewer),
-                finished: false,
-            };
-            tokio::spawn(run(client.clone(), on_drop));
-        }
-        client.renewer.changed.notify_one();
-    }
-
-    /// Stops renewing a lease. Returns whether it was still renewed, and the runtime for its release. That of the renewals
-    /// comes first, because the caller's may end with the call.
-    pub(super) fn remove(&self, id: LeaseId) -> (bool, Option<Handle>) {
-        let mut state = self.state();
-        let was_kept = state.schedule.remove(id).is_some();
-        // Under the same lock, because the task forgets its runtime as soon as it has no lease.
-        let renewing = state.runtime.clone();
-        drop(state);
-        self.changed.notify_one();
-        (was_kept, renewing.or_else(|| Handle::try_current().ok()))
-    }
-
-    /// The work that is due at `now`, and when the next is due. Returns `None` if there is nothing left, so
-    /// that the task ends.
-    fn take_due(&self, now: BootInstant, is_idle: bool) -> Option<(DueWork, Option<BootInstant>)> {
-        let mut state = self.state();
-        let due = state.schedule.take_due(now);
-        if is_idle && state.schedule.is_empty() && due.expired.is_empty() {
-            state.runtime = None;
-            return None;
-        }
-        Some((due, state.schedule.next()))
-    }
-
-    /// Records why a renewal has failed. If one of its leases is lost later, the error contains this cause.
-    fn record_failure(&self, now: BootInstant, batch: &RenewalBatch, cause: Error) {
-        self.state()
-            .schedule
-            .record_failure(now, batch, &Arc::new(cause));
-    }
+    client.renewer.changed.notify_one();
 }
 
 /// Marks all leases as lost if the task is dropped before it has finished.

@@ -10,12 +10,17 @@ use fencepost_proto::v1::{self, resume_response::Outcome};
 use tokio::runtime::Handle;
 
 use super::error::{ClaimError, unclaimed};
-use super::{HeldLock, LossReason, PendingHold, start};
-use crate::attempts::Attempts;
-use crate::convert::DecodeError;
-use crate::method::ResumeTicket;
-use crate::withdraw::WithdrawOnDrop;
-use crate::{AcquireRequest, AcquiredGrant, Cause, Client, Error, ErrorKind, Ticket};
+use super::{HeldLock, PendingHold, start};
+use crate::api::Client;
+use crate::api::convert::DecodeError;
+use crate::api::ticket::Ticket;
+use crate::api::withdraw::WithdrawOnDrop;
+use crate::base::error::{Cause, Error, ErrorKind};
+use crate::base::outcome::{AcquiredGrant, RenewOutcome};
+use crate::base::request::AcquireRequest;
+use crate::call::attempts::Attempts;
+use crate::leases::lost::LossReason;
+use crate::transport::method::{Renew, ResumeTicket};
 
 /// A request to resume a ticket; see [`Client::resume`]. Await it.
 #[derive(Clone)]
@@ -103,7 +108,7 @@ impl ResumeError {
         matches!(self, Self::Failed(error) if error.is_temporary())
     }
 
-    pub(crate) fn refused(resource: &ResourceName, how: Option<EndedHow>) -> Self {
+    fn refused(resource: &ResourceName, how: Option<EndedHow>) -> Self {
         let reason = match how {
             Some(EndedHow::Superseded) => TicketRefusedReason::Used,
             Some(EndedHow::Released) => TicketRefusedReason::Released,
@@ -145,6 +150,25 @@ impl Client {
             ttl: Ttl::default(),
             at_least: None,
         }
+    }
+
+    /// Keeps a [ticket](crate::HeldLock::detach) valid for another `keep`, counted from now. The ticket stays the same, so
+    /// the call is safe to repeat. Neither a failure nor dropping the future releases the lock.
+    ///
+    /// # Errors
+    ///
+    /// As for [`resume`](Self::resume): [`ResumeError::Refused`] if the ticket was used or has ended, and
+    /// [`ResumeError::Failed`] if it is damaged or from another issuer, or if no node answers.
+    pub async fn renew_ticket(&self, ticket: &str) -> Result<(), ResumeError> {
+        let mut attempts = self.attempts::<Renew>();
+        let ticket = Ticket::from_argument(attempts.operation, ticket)?;
+        self.check_issuer(&ticket, &mut attempts).await?;
+        let how = match self.renew_with(attempts, &[ticket.renewal()]).await?[0] {
+            RenewOutcome::Renewed { .. } => return Ok(()),
+            RenewOutcome::Ended(ended) => Some(ended.how),
+            RenewOutcome::Unknown => None,
+        };
+        Err(ResumeError::refused(&ticket.sequencer.resource, how))
     }
 }
 

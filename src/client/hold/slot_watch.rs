@@ -9,12 +9,10 @@ use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::SemaphorePermit;
 use tonic::{Response, Status};
 
-use crate::shared::Shared;
-use crate::watch::{PROGRESS_INTERVAL, SILENCE_TIMEOUT, event_batch};
-use crate::{BootInstant, Change, Cursor, EventBatch};
-
-/// How many of these watches one client keeps. By default, a node allows 1,000 watches for all clients together.
-pub(crate) const SLOT_WATCHES_MAX: usize = 64;
+use crate::api::watch::{Change, EventBatch, PROGRESS_INTERVAL, SILENCE_TIMEOUT, event_batch};
+use crate::base::clock::BootInstant;
+use crate::base::cursor::Cursor;
+use crate::call::state::Shared;
 
 type Messages = BoxStream<'static, Result<v1::WatchResponse, Status>>;
 

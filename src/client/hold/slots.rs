@@ -19,10 +19,14 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::reads::{list_all, retry_until, slot_number};
-use super::slot_callers::SlotCaller;
 use super::slot_watch::SlotWatch;
 use super::{HeldLock, Hold, HoldError, claim};
-use crate::{BootInstant, Client, Cursor, Error, ErrorKind, LiveGrant};
+use crate::api::Client;
+use crate::base::clock::BootInstant;
+use crate::base::cursor::Cursor;
+use crate::base::error::{Error, ErrorKind};
+use crate::base::outcome::LiveGrant;
+use crate::leases::slot_callers::SlotCaller;
 
 /// The most slots of a semaphore. They fit into one page of a list, which the first waiter reads again and again.
 const SLOTS_MAX: u32 = 64;

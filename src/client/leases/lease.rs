@@ -4,11 +4,6 @@
 //! comes to the same result, and a lease that one of them has found lost stays lost. Events are sent within this
 //! step, so they are in order.
 
-use super::lost::{LockLost, LossReason};
-use super::stalls::Stalls;
-use crate::clock::BootInstant;
-use crate::events::EventQueue;
-use crate::{AcquiredGrant, Error, Event, EventKind};
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -17,12 +12,19 @@ use std::time::Duration;
 use fencepost_core::limits::{TTL_MS_MAX, UNCLAIMED_LEASE_MS};
 use tokio::sync::watch;
 
+use super::lost::{LockLost, LossReason};
+use super::stalls::Stalls;
+use crate::base::clock::BootInstant;
+use crate::base::error::Error;
+use crate::base::events::{Event, EventKind, EventQueue};
+use crate::base::outcome::AcquiredGrant;
+
 /// A lease counts as lost a twentieth of its duration before its deadline, at most this long, so that the
 /// holder can react.
-pub(super) const MARGIN_MAX: Duration = Duration::from_millis(100);
+pub(crate) const MARGIN_MAX: Duration = Duration::from_millis(100);
 
-pub(super) struct Lease {
-    pub(super) grant: AcquiredGrant,
+pub(crate) struct Lease {
+    pub(crate) grant: AcquiredGrant,
     state: watch::Sender<LeaseState>,
     /// With the time at which the application got the lock. Empty before that, and without a listener.
     events: OnceLock<(Arc<EventQueue>, BootInstant)>,
@@ -30,14 +32,14 @@ pub(super) struct Lease {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct LeaseState {
+pub(crate) struct LeaseState {
     /// Until when the lease certainly lives. `None` if its start is not known and no renewal was acknowledged
     /// yet.
-    pub(super) safe_until: Option<BootInstant>,
+    pub(crate) safe_until: Option<BootInstant>,
     /// When the lease counts as lost, unless a renewal is acknowledged first.
-    pub(super) lost_at: BootInstant,
+    pub(crate) lost_at: BootInstant,
     /// The duration of the lease as of the grant or the last renewal.
-    pub(super) lease: Duration,
+    pub(crate) lease: Duration,
     /// The last failed renewal since then.
     cause: Option<Arc<Error>>,
     stalls: Stalls,
@@ -56,12 +58,12 @@ impl LeaseState {
         }
     }
 
-    pub(super) fn lost(&self) -> Option<&LockLost> {
+    pub(crate) fn lost(&self) -> Option<&LockLost> {
         self.lost.as_ref()
     }
 
     /// The last failed renewal since the grant or the last acknowledged renewal.
-    pub(super) fn cause(&self) -> Option<&Arc<Error>> {
+    pub(crate) fn cause(&self) -> Option<&Arc<Error>> {
         self.lost
             .as_ref()
             .map_or(&self.cause, |lost| &lost.cause)
@@ -86,7 +88,7 @@ fn margin(lease: Duration) -> Duration {
 
 impl Lease {
     /// The lease of a grant whose answer arrived at `now`.
-    pub(super) fn new(grant: AcquiredGrant, now: BootInstant) -> Self {
+    pub(crate) fn new(grant: AcquiredGrant, now: BootInstant) -> Self {
         let lease = grant.lease;
         let known = grant
             .safe_until()
@@ -108,7 +110,7 @@ impl Lease {
     }
 
     /// Reports that a hold which began at `start` has acquired this lease, and from now on what happens to it.
-    pub(super) fn report_to(&self, events: &Arc<EventQueue>, start: BootInstant) {
+    pub(crate) fn report_to(&self, events: &Arc<EventQueue>, start: BootInstant) {
         let state = self.state.borrow();
         let (_, now) = self
             .events
@@ -147,7 +149,7 @@ impl Lease {
     }
 
     /// The state at `now`. The clock decides first: an expired lease is lost, even if a renewal succeeds later.
-    pub(super) fn state(&self, now: BootInstant) -> LeaseState {
+    pub(crate) fn state(&self, now: BootInstant) -> LeaseState {
         self.state.send_if_modified(|state| {
             let has_expired = state.lost.is_none() && state.lost_at <= now;
             if has_expired {
@@ -160,7 +162,7 @@ impl Lease {
     }
 
     /// How long the cluster may keep the grant without another renewal.
-    pub(super) fn longest_ttl(&self) -> Duration {
+    pub(crate) fn longest_ttl(&self) -> Duration {
         let ttl = self.state.borrow().lease.max(self.grant.lease);
         // A grant from the queue does not name its TTL, and a renewal may have claimed it without a response.
         let needs_claim = self.grant.after_wait && self.grant.safe_until.is_none();
@@ -243,7 +245,7 @@ impl Lease {
     }
 
     /// Marks the lease as lost. The first reason is kept.
-    pub(super) fn mark_lost(&self, reason: LossReason) {
+    pub(crate) fn mark_lost(&self, reason: LossReason) {
         self.state.send_if_modified(|state| {
             let is_alive = state.lost.is_none();
             if is_alive {
@@ -254,7 +256,7 @@ impl Lease {
     }
 
     /// Makes the client ignore the responses to renewals, which would otherwise release the grant of a ticket.
-    pub(super) fn mark_detached(&self) {
+    pub(crate) fn mark_detached(&self) {
         self.is_detached.store(true, Ordering::Release);
     }
 
@@ -277,7 +279,7 @@ impl Lease {
         self.report_end(state);
     }
 
-    pub(super) fn subscribe(&self) -> watch::Receiver<LeaseState> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<LeaseState> {
         self.state.subscribe()
     }
 }
@@ -290,12 +292,12 @@ pub(super) mod tests {
 
     const TTL: Duration = Duration::from_secs(30);
 
-    pub(in crate::hold) fn at(ms: u64) -> BootInstant {
+    pub(in crate::leases) fn at(ms: u64) -> BootInstant {
         BootInstant::from_boot(Duration::from_secs(1_000) + Duration::from_millis(ms))
     }
 
     /// A grant with token `index`, requested at `start` if that is known.
-    pub(in crate::hold) fn granted(
+    pub(in crate::leases) fn granted(
         resource: &str,
         index: u64,
         lease: Duration,

@@ -8,19 +8,19 @@ use fencepost_core::grant::EndedHow;
 use fencepost_core::resource::ResourceName;
 use fencepost_core::token::Token;
 
-use crate::pipeline::SILENT;
-use crate::{Cause, Error};
+use crate::base::error::{Cause, Error};
+use crate::transport::pipeline::SILENT;
 
 /// The loss of a lock. It is final: the handle never becomes valid again.
 #[derive(Debug, Clone)]
 pub struct LockLost {
-    pub(super) resource: ResourceName,
-    pub(super) token: Token,
-    pub(super) reason: LossReason,
+    pub(crate) resource: ResourceName,
+    pub(crate) token: Token,
+    pub(crate) reason: LossReason,
     /// The last failed renewal before the loss.
-    pub(super) cause: Option<Arc<Error>>,
+    pub(crate) cause: Option<Arc<Error>>,
     /// For how long this process was stalled, if that explains the loss.
-    pub(super) stall: Option<Duration>,
+    pub(crate) stall: Option<Duration>,
 }
 
 /// The reason for the loss of a lock.

@@ -17,12 +17,12 @@ use fencepost_core::grant::EndedHow;
 use fencepost_core::limits::RENEWALS_PER_COMMAND_MAX;
 use fencepost_core::resource::{Holder, ResourceName};
 
-use crate::clock::BootInstant;
-use crate::{Error, ErrorKind, RenewOutcome, Renewal};
-
 use super::lease::Lease;
 use super::lost::LossReason;
 use super::sent_ttls::SentTtls;
+use crate::base::clock::BootInstant;
+use crate::base::error::{Error, ErrorKind};
+use crate::base::outcome::{RenewOutcome, Renewal};
 
 /// How much earlier than scheduled a lease may be renewed to share a batch. The limit for each lease is a
 /// twelfth of its duration.
@@ -42,10 +42,10 @@ const RESEND_DELAY_MIN: Duration = Duration::from_millis(50);
 const AVOIDANCE_LEAD: Duration = Duration::from_millis(10);
 
 /// Identifies a lease of this client. Later leases have higher ids.
-pub(super) type LeaseId = u64;
+pub(crate) type LeaseId = u64;
 
 #[derive(Default)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     leases: BTreeMap<LeaseId, Entry>,
     due: BTreeSet<(BootInstant, LeaseId)>,
     /// The latest grant for each resource and holder. It supersedes earlier grants.
@@ -72,29 +72,29 @@ impl Entry {
 }
 
 /// How long a renewal of this lease may stay without a response before the client sends another.
-pub(super) fn longest_resend_delay(lease: Duration) -> Duration {
+pub(crate) fn longest_resend_delay(lease: Duration) -> Duration {
     (lease / 6).max(RESEND_DELAY_MIN)
 }
 
-pub(super) struct RenewalBatch {
-    pub(super) ids: Vec<LeaseId>,
-    pub(super) renewals: Vec<Renewal>,
+pub(crate) struct RenewalBatch {
+    pub(crate) ids: Vec<LeaseId>,
+    pub(crate) renewals: Vec<Renewal>,
     /// A lease may leave the schedule while its renewal is on the way.
     leases: Vec<Arc<Lease>>,
     sent: BootInstant,
     /// When the last lease of the batch is lost if no renewal succeeds.
-    pub(super) lost_at: BootInstant,
+    pub(crate) lost_at: BootInstant,
     /// If the node does not respond within this time, further renewals avoid it.
-    pub(super) patience: Duration,
+    pub(crate) patience: Duration,
     /// The timeout of the call, which is never shorter than the time until `lost_at`.
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
     /// A call can be late and then fail, which is one event.
     has_failed: AtomicBool,
 }
 
 impl RenewalBatch {
     /// Returns two batches that share the leases of this one.
-    pub(super) fn halves(&self) -> [Self; 2] {
+    pub(crate) fn halves(&self) -> [Self; 2] {
         let middle = self.ids.len() / 2;
         [0..middle, middle..self.ids.len()].map(|half| Self {
             ids: self.ids[half.clone()].to_vec(),
@@ -107,11 +107,11 @@ impl RenewalBatch {
 }
 
 #[derive(Default)]
-pub(super) struct DueWork {
-    pub(super) batches: Vec<RenewalBatch>,
+pub(crate) struct DueWork {
+    pub(crate) batches: Vec<RenewalBatch>,
     /// Grants whose lease has expired on this client. The caller releases them, because the cluster may have
     /// renewed them without the response arriving. Each has its longest TTL.
-    pub(super) expired: Vec<(Renewal, Duration)>,
+    pub(crate) expired: Vec<(Renewal, Duration)>,
 }
 
 impl Schedule {
@@ -132,7 +132,7 @@ impl Schedule {
     }
 
     /// Adds `lease`. An older grant of the same holder is superseded.
-    pub(super) fn insert(&mut self, now: BootInstant, lease: Arc<Lease>) -> LeaseId {
+    pub(crate) fn insert(&mut self, now: BootInstant, lease: Arc<Lease>) -> LeaseId {
         self.last_id += 1;
         let id = self.last_id;
         let (resource, holder) = (&lease.grant.resource, &lease.grant.holder);
@@ -194,7 +194,7 @@ impl Schedule {
     }
 
     /// Marks all leases as lost, because the runtime that renews them is shutting down.
-    pub(super) fn lose_all(&mut self) {
+    pub(crate) fn lose_all(&mut self) {
         self.due.clear();
         self.newest.clear();
         // `last_id` is not reset, so that the id of an old handle never refers to a new lease.
@@ -204,7 +204,7 @@ impl Schedule {
     }
 
     /// Marks the leases with lower tokens as lost, because their cluster was replaced.
-    pub(super) fn lose_below(&mut self, lowest_token: u64) {
+    pub(crate) fn lose_below(&mut self, lowest_token: u64) {
         let entries = self.leases.iter();
         let lost = entries.filter(|(_, entry)| {
             let token = entry.lease.grant.token.value();
@@ -294,7 +294,7 @@ impl Schedule {
 
     /// Applies the outcomes of a batch. Returns the grants that were renewed although this client no longer
     /// holds their lease, each with its TTL. The caller must release them.
-    pub(super) fn apply_outcomes(
+    pub(crate) fn apply_outcomes(
         &mut self,
         now: BootInstant,
         batch: &RenewalBatch,
@@ -386,7 +386,8 @@ impl Schedule {
 mod tests {
     use super::super::lease::tests::{at, granted};
     use super::*;
-    use crate::{Cause, EndedGrant};
+    use crate::base::error::Cause;
+    use crate::base::outcome::EndedGrant;
 
     const TTL: Duration = Duration::from_secs(30);
 

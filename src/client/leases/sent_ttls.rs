@@ -9,8 +9,8 @@ use std::time::Duration;
 use fencepost_core::limits::TTL_MS_MAX;
 use fencepost_core::token::TokenValue;
 
-use crate::RenewOutcome;
-use crate::clock::BootInstant;
+use crate::base::clock::BootInstant;
+use crate::base::outcome::RenewOutcome;
 
 /// How long a grant is remembered after its lease should have ended. An outage can delay the end.
 const RETENTION: Duration = Duration::from_secs(3_600);

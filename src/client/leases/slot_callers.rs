@@ -20,7 +20,7 @@ struct Callers {
 }
 
 /// A caller that counts until it is dropped.
-pub(super) struct SlotCaller<'a> {
+pub(crate) struct SlotCaller<'a> {
     all: &'a SlotCallers,
     semaphore: &'a ResourceName,
     /// `None` until it joins the queue.
@@ -28,7 +28,7 @@ pub(super) struct SlotCaller<'a> {
 }
 
 impl SlotCallers {
-    pub(super) fn enter<'a>(&'a self, semaphore: &'a ResourceName) -> SlotCaller<'a> {
+    pub(crate) fn enter<'a>(&'a self, semaphore: &'a ResourceName) -> SlotCaller<'a> {
         self.lock().entry(semaphore.clone()).or_default().searching += 1;
         SlotCaller {
             all: self,
@@ -43,7 +43,7 @@ impl SlotCallers {
 }
 
 impl SlotCaller<'_> {
-    pub(super) fn join_queue(&mut self) {
+    pub(crate) fn join_queue(&mut self) {
         if let Some(callers) = self.all.lock().get_mut(self.semaphore) {
             self.number = Some(callers.queued.back().map_or(0, |last| last + 1));
             callers.queued.extend(self.number);
@@ -51,12 +51,12 @@ impl SlotCaller<'_> {
     }
 
     /// Counts the client's callers that have no slot yet, including this one.
-    pub(super) fn searching(&self) -> u32 {
+    pub(crate) fn searching(&self) -> u32 {
         self.all.lock()[self.semaphore].searching
     }
 
     /// Counts the client's callers that are in the queue before this one.
-    pub(super) fn ahead(&self) -> u32 {
+    pub(crate) fn ahead(&self) -> u32 {
         let position = self.position(&self.all.lock()[self.semaphore]);
         u32::try_from(position).unwrap_or(u32::MAX)
     }

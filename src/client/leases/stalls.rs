@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::clock::BootInstant;
+use crate::base::clock::BootInstant;
 
 /// Timers are this late on any busy machine.
 const STALL_MIN: Duration = Duration::from_millis(250);

@@ -12,14 +12,24 @@ use fencepost_core::resource::{Holder, ResourceName};
 
 // The warnings then show paths that work in the user's program.
 use crate as fencepost;
-use crate::{Environment, HoldError};
+use crate::api::{self, Environment};
+use crate::base::outcome;
+use crate::hold::{self, HoldError};
 
-pub use crate::{
-    Address, AddressError, AdmitOutcome, BootClock, BootInstant, Cause, Change, Clock, Cursor,
-    CursorError, Error, ErrorKind, HeldBy, Holders, Inspection, Leader, LiveGrant, Member,
-    NodeStatus, Options, Page, ReleaseOutcome, RenewOutcome, Renewal, ReportOutcome, RequestKey,
-    RequestKeyError, RevokeOutcome, Role, Sleep, Watch, WatchEvent,
+pub use crate::api::read::Page;
+pub use crate::api::register::{AdmitOutcome, ReportOutcome};
+pub use crate::api::status::{Leader, Member, NodeStatus, Role};
+pub use crate::api::watch::{Change, Watch, WatchEvent};
+pub use crate::base::address::{Address, AddressError};
+pub use crate::base::clock::{BootClock, BootInstant, Clock, Sleep};
+pub use crate::base::cursor::{Cursor, CursorError};
+pub use crate::base::error::{Cause, Error, ErrorKind};
+pub use crate::base::outcome::{
+    HeldBy, Inspection, LiveGrant, ReleaseOutcome, RenewOutcome, Renewal, RevokeOutcome,
 };
+pub use crate::base::request::{RequestKey, RequestKeyError};
+pub use crate::base::settings::Options;
+pub use crate::hold::Holders;
 
 renamed! {
     type Acquired = fencepost::AcquiredGrant;
@@ -59,10 +69,10 @@ impl LostHow {
 
 #[deprecated = "use `fencepost::Client`"]
 #[derive(Clone)]
-pub struct Client(crate::Client);
+pub struct Client(api::Client);
 
 impl Deref for Client {
-    type Target = crate::Client;
+    type Target = api::Client;
 
     fn deref(&self) -> &Self::Target {
         &self.0
@@ -75,7 +85,7 @@ impl Client {
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
     ) -> Result<Self, EndpointsError> {
-        crate::Client::connect(endpoints, options).map(Self)
+        api::Client::connect(endpoints, options).map(Self)
     }
 
     #[deprecated = "use `fencepost::Client::connect_with`"]
@@ -89,7 +99,7 @@ impl Client {
             seed: surroundings.seed,
             connector: surroundings.dial,
         };
-        crate::Client::connect_with(environment, endpoints, options).map(Self)
+        api::Client::connect_with(environment, endpoints, options).map(Self)
     }
 
     #[deprecated = "use `hold(resource).take_over(holder)` of `fencepost::Client`"]
@@ -113,11 +123,11 @@ impl Client {
 
     pub async fn withdraw(&self, ask: &mut Ask) -> Result<WithdrawOutcome, Error> {
         Ok(match self.0.withdraw(ask).await? {
-            crate::WithdrawOutcome::LeftQueue(how) => WithdrawOutcome::Left(how),
-            crate::WithdrawOutcome::Granted(grant) => WithdrawOutcome::Granted(grant),
-            crate::WithdrawOutcome::Ended(grant) => WithdrawOutcome::Ended(grant),
-            crate::WithdrawOutcome::Stale => WithdrawOutcome::Stale,
-            crate::WithdrawOutcome::Refused => WithdrawOutcome::Refused,
+            outcome::WithdrawOutcome::LeftQueue(how) => WithdrawOutcome::Left(how),
+            outcome::WithdrawOutcome::Granted(grant) => WithdrawOutcome::Granted(grant),
+            outcome::WithdrawOutcome::Ended(grant) => WithdrawOutcome::Ended(grant),
+            outcome::WithdrawOutcome::Stale => WithdrawOutcome::Stale,
+            outcome::WithdrawOutcome::Refused => WithdrawOutcome::Refused,
         })
     }
 
@@ -178,12 +188,12 @@ pub enum AcquireOutcome {
 }
 
 impl AcquireOutcome {
-    fn new(outcome: crate::AcquireOutcome) -> Self {
+    fn new(outcome: outcome::AcquireOutcome) -> Self {
         match outcome {
-            crate::AcquireOutcome::Granted(grant) => Self::Granted(grant),
-            crate::AcquireOutcome::HeldByOther(by) => Self::Held(by),
-            crate::AcquireOutcome::Ended(grant) => Self::Ended(grant),
-            crate::AcquireOutcome::LeftQueue(how) => Self::Left(how),
+            outcome::AcquireOutcome::Granted(grant) => Self::Granted(grant),
+            outcome::AcquireOutcome::HeldByOther(by) => Self::Held(by),
+            outcome::AcquireOutcome::Ended(grant) => Self::Ended(grant),
+            outcome::AcquireOutcome::LeftQueue(how) => Self::Left(how),
         }
     }
 }
@@ -202,7 +212,7 @@ pub enum WithdrawOutcome {
 #[deprecated = "use `fencepost::Hold`"]
 #[derive(Debug, Clone)]
 #[must_use = "a hold does nothing unless awaited"]
-pub struct Hold(crate::Hold);
+pub struct Hold(hold::Hold);
 
 #[deprecated = "use the method of the same name of `fencepost::Hold`"]
 impl Hold {

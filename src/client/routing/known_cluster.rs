@@ -9,7 +9,8 @@ use fencepost_core::limits::TOKEN_TERM_SHIFT;
 use fencepost_core::sequencer::IssuerName;
 use fencepost_proto::v1::{ResponseHeader, StatusResponse};
 
-use super::address::Address;
+use crate::base::address::Address;
+use crate::base::error::ClusterMismatch;
 
 #[derive(Debug, Clone)]
 pub(crate) struct KnownCluster {
@@ -79,26 +80,8 @@ impl KnownCluster {
 pub(crate) enum ClusterConflict {
     /// It may have replaced the known one.
     Suspected(Box<ClusterMismatch>),
-    /// It has not. Every further call fails, until a client with a configured cluster [recovers](super::recovery).
+    /// It has not. Every further call fails, until a client with a configured cluster recovers (`call::recovery`).
     Certain(Box<ClusterMismatch>),
-}
-
-/// The endpoints of one client belong to different clusters.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}; {second_endpoint} belongs to cluster {second}", .first_endpoint.as_ref().map_or_else(
-    || format!("only cluster {first} may answer"),
-    |endpoint| format!("the endpoints belong to different clusters: {endpoint} to cluster {first}"),
-))]
-pub struct ClusterMismatch {
-    /// The cluster that this client belongs to: the one set with [`Options::cluster`](super::Options::cluster),
-    /// or else the one that answered first.
-    pub first: ClusterId,
-    /// The endpoint that answered first; `None` if the cluster was set in the options and has not answered.
-    pub first_endpoint: Option<Address>,
-    /// The other cluster.
-    pub second: ClusterId,
-    /// The endpoint that belongs to it. It equals the first one if the cluster at that address was replaced.
-    pub second_endpoint: Address,
 }
 
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::clock::BootInstant;
+use crate::base::clock::BootInstant;
 
 const RETRIES_MAX: u32 = 100;
 

@@ -8,9 +8,10 @@
 //! Once some endpoints are outdated, the others take turns with the members. An outdated endpoint is tried only during a
 //! lasting outage, because a timeout at each machine that is gone would outlast a lease.
 
-use super::address::Address;
-use super::clock::BootInstant;
 use std::time::Duration;
+
+use crate::base::address::Address;
+use crate::base::clock::BootInstant;
 
 /// How long a node that could not be reached comes last. Other nodes forward calls in the meantime. The time doubles
 /// with each further failure, because this client also follows hints to addresses that it may never reach.

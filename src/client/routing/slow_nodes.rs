@@ -6,17 +6,15 @@
 //!
 //! *Urgent* calls keep or return what the client has: renewals, releases, withdrawals, and the retries of a waiter. They try
 //! the next node after any timeout. All other calls are *new work*. That stays at a slow node, gets longer timeouts there,
-//! and pays for its retries from the [budget](super::retry_budget).
+//! and pays for its retries from the [budget](crate::routing::retry_budget).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::address::Address;
-use super::clock::BootInstant;
 use super::router::{REMEMBERED_MAX, UNREACHABLE_FOR};
-
-/// A completed call excuses timeouts for this long.
-const EXCUSED_FOR: Duration = Duration::from_millis(500);
+use crate::base::address::Address;
+use crate::base::clock::BootInstant;
+use crate::transport::pipeline::excuses;
 
 /// How long the duration of an attempt determines the timeouts at its node.
 const REMEMBERED_FOR: Duration = Duration::from_secs(10);
@@ -24,11 +22,6 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 /// An attempt of new work gets this multiple of the latest duration, up to a multiple of the usual timeout.
 const DURATION_FACTOR: u32 = 4;
 const TIMEOUT_FACTOR_MAX: u32 = 5;
-
-/// Returns whether a call that has completed `at` this time excuses the timeout of an attempt that was `sent` before.
-pub(crate) fn excuses(at: BootInstant, sent: BootInstant, now: BootInstant) -> bool {
-    sent < at && now.since(at) <= EXCUSED_FOR
-}
 
 pub(crate) struct SlowNodes {
     /// The usual timeout of an attempt.

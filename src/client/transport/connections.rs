@@ -3,12 +3,6 @@
 //! Each address of a DNS name may be another node. The client uses one of them at a time, and
 //! [leaves](Connections::leave) it where it would otherwise try the next endpoint.
 
-use super::address::Address;
-use super::clock::{BootInstant, Clock};
-use super::credentials::access_token::{AccessToken, AuthorizedChannel};
-use super::credentials::tls::ClientTls;
-use super::pipeline::Connection;
-use super::settings::Options;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
@@ -18,6 +12,13 @@ use fencepost_dial::{Dialer, SilenceLimit};
 use tokio::runtime::{self, Handle};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
+
+use super::credentials::access_token::{AccessToken, AuthorizedChannel};
+use super::credentials::tls::ClientTls;
+use super::pipeline::Connection;
+use crate::base::address::Address;
+use crate::base::clock::{BootInstant, Clock};
+use crate::base::settings::Options;
 
 /// The client pings a connection after this time without data.
 const PING_INTERVAL: Duration = Duration::from_millis(500);

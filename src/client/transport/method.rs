@@ -11,9 +11,9 @@ use fencepost_proto::v1::{
 use tokio::time::timeout;
 use tonic::{Request, Status};
 
-use super::address::Address;
 use super::connections::Connections;
 use super::pipeline::{OperationClass, OperationError};
+use crate::base::address::Address;
 
 /// What the client may do when the outcome of an attempt is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub(crate) trait Method {
     const RETRY_POLICY: RetryPolicy;
     /// Callers do without this call on old nodes, so its lack is no reason to avoid a node.
     const IS_OPTIONAL: bool = false;
-    /// The call keeps or returns what the client has, so it is no [new work](super::slow_nodes).
+    /// The call keeps or returns what the client has, so it is no [new work](crate::routing::slow_nodes).
     const IS_URGENT: bool = false;
     /// A response shows that the node reaches a leader that works.
     const NEEDS_LEADER: bool = true;
@@ -59,7 +59,7 @@ pub(crate) trait Method {
     }
 }
 
-/// Methods that a [`Connection`](super::pipeline::Connection) can send on its stream.
+/// Methods that a [`Connection`](crate::transport::pipeline::Connection) can send on its stream.
 macro_rules! operations {
     ($($name:ident = $variant:ident($request:ident) -> $response:ident, $policy:ident, $call:ident, urgent = $urgent:literal, $class:expr $(, $is_immediate:path)?;)*) => {$(
         pub(crate) struct $name;

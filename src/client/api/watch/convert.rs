@@ -8,10 +8,9 @@ use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_proto::convert;
 use fencepost_proto::v1::{self, WatchEventKind as Kind};
 
-use crate::convert::{DecodeError, required};
-use crate::cursor::Cursor;
-
 use super::event::{Change, EventBatch, WatchEvent};
+use crate::api::convert::{DecodeError, required};
+use crate::base::cursor::Cursor;
 
 pub(super) fn cursor(wire: v1::Cursor) -> Result<Cursor, DecodeError> {
     Ok(Cursor {

@@ -6,7 +6,7 @@ use fencepost_core::grant::{EndedHow, LeftHow, Ttl};
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::Token;
 
-use crate::cursor::Cursor;
+use crate::base::cursor::Cursor;
 
 /// What to watch, and from which position.
 #[derive(Debug, Clone)]

@@ -13,8 +13,8 @@ use stream::Watcher;
 use tokio_stream::Stream;
 
 use super::Client;
-use super::cursor::Cursor;
-use super::error::Error;
+use crate::base::cursor::Cursor;
+use crate::base::error::Error;
 
 pub(crate) use convert::event_batch;
 pub use event::{Change, EventBatch, WatchEvent, WatchOptions};
@@ -24,7 +24,7 @@ pub(crate) use stream::{PROGRESS_INTERVAL, SILENCE_TIMEOUT};
 ///
 /// If a node fails, shuts down or loses contact with the cluster, the watch continues at another node from its
 /// [`Cursor`]. If no node has the events after the cursor any more, the watch fails with
-/// [`ErrorKind::HistoryLost`](super::ErrorKind::HistoryLost). It never skips events silently.
+/// [`ErrorKind::HistoryLost`](crate::ErrorKind::HistoryLost). It never skips events silently.
 ///
 /// It implements [`Stream`], but [`next`](Self::next) works without an extension trait. The watch makes
 /// progress only while it is read, and the nodes keep past events for a limited time. The client receives at most 128 KiB
@@ -85,7 +85,7 @@ impl Watch {
     /// After any other error the watch has ended, and this returns `None`.
     ///
     /// If most nodes, including an endpoint, still refuse a TLS connection at the end of that timeout, or the client
-    /// refuses their certificates, the watch ends with [`Cause::TlsFailed`](super::Cause::TlsFailed).
+    /// refuses their certificates, the watch ends with [`Cause::TlsFailed`](crate::Cause::TlsFailed).
     pub async fn next(&mut self) -> Option<Result<EventBatch, Error>> {
         std::future::poll_fn(|context| self.poll(context)).await
     }

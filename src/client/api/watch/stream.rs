@@ -7,18 +7,17 @@ use fencepost_proto::v1::{self, WatchResponse, issuer_client::IssuerClient, watc
 use tokio::time::timeout;
 use tonic::Streaming;
 
-use crate::address::Address;
-use crate::attempts::{AttemptError, Attempts};
-use crate::backoff::{self, BackoffReason};
-use crate::clock::BootInstant;
-use crate::cursor::Cursor;
-use crate::error::{Cause, Error, ErrorKind, NextStep};
-use crate::members::{MEMBERS_INTERVAL, MEMBERS_INTERVAL_MIN};
-use crate::method::RetryPolicy;
-use crate::shared::Shared;
-
 use super::convert;
 use super::event::{EventBatch, WatchOptions, WatchTarget};
+use crate::base::address::Address;
+use crate::base::backoff::{self, BackoffReason};
+use crate::base::clock::BootInstant;
+use crate::base::cursor::Cursor;
+use crate::base::error::{Cause, Error, ErrorKind, NextStep};
+use crate::call::attempts::{AttemptError, Attempts};
+use crate::call::members::{MEMBERS_INTERVAL, MEMBERS_INTERVAL_MIN};
+use crate::call::state::Shared;
+use crate::transport::method::RetryPolicy;
 
 /// How often a node reports progress while there are no events.
 pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);

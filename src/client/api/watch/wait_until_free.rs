@@ -3,12 +3,11 @@
 use fencepost_core::resource::ResourceName;
 use fencepost_proto::v1;
 
-use crate::Client;
-use crate::backoff::RETRY_DELAY;
-use crate::error::{Error, ErrorKind};
-use crate::method::Inspect;
-
 use super::{Change, EventBatch, WatchOptions};
+use crate::api::Client;
+use crate::base::backoff::RETRY_DELAY;
+use crate::base::error::{Error, ErrorKind};
+use crate::transport::method::Inspect;
 
 impl Client {
     /// Returns once `resource` is free: it has no holder and its queue is empty. Another client may acquire it

@@ -9,7 +9,7 @@ use std::time::Duration;
 use fencepost_core::resource::ResourceName;
 use fencepost_core::token::Token;
 
-use crate::Address;
+use super::address::Address;
 
 /// Something that has happened to a hold or to the client; see [`Options::listener`](crate::Options::listener).
 #[derive(Debug, Clone)]

@@ -10,8 +10,9 @@ use std::{fmt, io, thread};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Event, EventKind};
-use crate::log::Log;
-use crate::{Address, BootInstant, Clock};
+use crate::base::address::Address;
+use crate::base::clock::{BootInstant, Clock};
+use crate::base::log::Log;
 
 /// Room for several rounds of renewals of 10,000 leases, in about 20 MiB.
 const QUEUED_MAX: usize = 65_536;
@@ -133,7 +134,7 @@ fn deliver(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::BootClock;
+    use crate::base::clock::BootClock;
 
     /// The listener blocks until its event is received.
     fn start() -> (Arc<EventQueue>, std::sync::mpsc::Receiver<Event>) {

@@ -6,7 +6,10 @@ use std::time::Duration;
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 
-use crate::{Error, HeldLock, LockLost, ReleaseOutcome};
+use crate::base::error::Error;
+use crate::base::outcome::ReleaseOutcome;
+use crate::hold::HeldLock;
+use crate::leases::lost::LockLost;
 
 /// The lock of [`Client::hold_exclusive`](crate::Client::hold_exclusive).
 ///

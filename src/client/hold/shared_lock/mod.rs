@@ -1,9 +1,10 @@
 //! Shared locks: many holders together, or one alone, built from ordinary locks.
 //!
-//! A caller takes one ordinary lock of its side ([`request`]), and then waits until the other side has no grant with a
-//! lower token ([`turn`]). Tokens rise in the order of the log across all resources, so of two conflicting callers
-//! exactly one waits for the other. The [`names`] and steps are those of `docs/writing-a-client.md`.
+//! A caller takes one ordinary lock of its side ([`acquisition`]), and then waits until the other side has no grant
+//! with a lower token ([`turn`]). Tokens rise in the order of the log across all resources, so of two conflicting
+//! callers exactly one waits for the other. The [`names`] and steps are those of `docs/writing-a-client.md`.
 
+mod acquisition;
 mod exclusive;
 mod names;
 mod request;
@@ -12,7 +13,6 @@ mod warnings;
 
 pub use exclusive::HeldExclusive;
 pub use names::SharedLockNames;
-pub(crate) use warnings::SharedLockWarnings;
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
 
 use super::{HeldLock, Hold, HoldError};
-use crate::Client;
+use crate::api::Client;
 use request::{Side, SideRequest};
 
 /// A request to hold a shared lock together with others; see [`Client::hold_shared`]. Await it.

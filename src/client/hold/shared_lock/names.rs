@@ -3,7 +3,7 @@
 use fencepost_core::limits::RESOURCE_NAME_CHARS_MAX;
 use fencepost_core::resource::ResourceName;
 
-use crate::Error;
+use crate::base::error::Error;
 use crate::hold::reads::slot_number;
 
 /// **Never raise this**: an older exclusive holder would neither wait for the new slots nor fence them.

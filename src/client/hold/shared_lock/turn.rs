@@ -10,11 +10,14 @@ use fencepost_core::token::TokenValue;
 use futures_util::FutureExt as _;
 
 use super::request::SideRequest;
+use crate::api::watch::{Change, EventBatch};
+use crate::base::cursor::Cursor;
+use crate::base::error::Error;
+use crate::base::outcome::{LiveGrant, RenewOutcome};
 use crate::hold::reads::retry_until;
 use crate::hold::slot_watch::SlotWatch;
-use crate::{
-    Change, Cursor, Error, EventBatch, HeldLock, HoldError, LiveGrant, LossReason, RenewOutcome,
-};
+use crate::hold::{HeldLock, HoldError};
+use crate::leases::lost::LossReason;
 
 /// The pause between reads doubles within these limits. While the watch works, it is the longest.
 const PAUSE_MIN: Duration = Duration::from_millis(100);

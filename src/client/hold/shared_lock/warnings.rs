@@ -1,17 +1,10 @@
 //! Warns of arguments for a shared lock that are valid, but probably a mistake.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use tracing::warn;
 
-use crate::Hold;
-
-/// The warnings that a client has given. It gives each once.
-#[derive(Default)]
-pub(crate) struct SharedLockWarnings {
-    minimum_hold: AtomicBool,
-    final_slash: AtomicBool,
-}
+use crate::hold::Hold;
 
 /// Only the exclusive side can have a minimum hold.
 pub(super) fn warn_of_mistakes(hold: &Hold) {

@@ -1,13 +1,12 @@
-//! Minimum holds. Each release that the client makes for a hold passes here, also one after a loss or a late renewal.
+//! Minimum holds. The client looks one up for each release of a hold, also after a loss or a late renewal.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use fencepost_core::grant::Ttl;
 use fencepost_core::token::TokenValue;
 
-use crate::{BootInstant, Client, Error, ReleaseOutcome, RenewOutcome, Renewal};
+use crate::base::clock::BootInstant;
 
 #[derive(Default)]
 pub(crate) struct MinimumHolds(Mutex<Ends>);
@@ -37,24 +36,5 @@ impl MinimumHolds {
 
     fn ends(&self) -> MutexGuard<'_, Ends> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Client {
-    /// Releases a grant, or lets its lease end with its minimum hold.
-    pub(super) async fn end_hold(
-        &self,
-        grant: &Renewal,
-        timeout: Duration,
-    ) -> Result<ReleaseOutcome, Error> {
-        let holds = &self.shared.cleanup.minimum_holds;
-        let Some(end) = holds.end(self.now(), grant.token) else {
-            return self.release_within(grant, timeout).await;
-        };
-        Ok(match self.renew_until(grant, end, timeout).await? {
-            RenewOutcome::Renewed { .. } => ReleaseOutcome::Released,
-            RenewOutcome::Ended(ended) => ReleaseOutcome::Ended(ended),
-            RenewOutcome::Unknown => ReleaseOutcome::Unknown,
-        })
     }
 }

@@ -10,10 +10,11 @@ use std::time::Duration;
 use fencepost_core::resource::ResourceName;
 use tokio::sync::oneshot;
 
-use crate::backoff::RETRY_DELAY;
-use crate::clock::BootInstant;
-use crate::request::Withdrawal;
-use crate::{Error, ReleaseOutcome, Renewal};
+use crate::base::backoff::RETRY_DELAY;
+use crate::base::clock::BootInstant;
+use crate::base::error::Error;
+use crate::base::outcome::{ReleaseOutcome, Renewal};
+use crate::base::request::Withdrawal;
 
 /// The maximum number of concurrent calls, as many as a stream carries.
 const RUNNING_MAX: usize = 256;
@@ -31,7 +32,7 @@ pub(crate) const BRIEF_WAIT: Duration = Duration::from_secs(2);
 /// The shortest time between two warnings that a request is retried. A caller that waits gets the error itself.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) type JobId = u64;
+pub(crate) type JobId = u64;
 
 /// The outcome of a release. A withdrawal has none.
 pub(crate) type CleanupResult = Result<Option<ReleaseOutcome>, Error>;
@@ -75,28 +76,28 @@ impl Job {
         }
     }
 
-    pub(super) fn give_up(&self, reason: impl ToString) -> Warning {
+    pub(crate) fn give_up(&self, reason: impl ToString) -> Warning {
         Warning::GivenUp(self.request.resource().clone(), reason.to_string())
     }
 }
 
 /// A call to make now.
-pub(super) struct Call {
-    pub(super) id: JobId,
-    pub(super) request: Request,
-    pub(super) delay: Duration,
+pub(crate) struct Call {
+    pub(crate) id: JobId,
+    pub(crate) request: Request,
+    pub(crate) delay: Duration,
     /// Zero if the cluster has not answered for as long as a caller may wait.
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Warning {
+pub(crate) enum Warning {
     Retrying(ResourceName, String),
     GivenUp(ResourceName, String),
 }
 
 impl Warning {
-    pub(super) fn log(&self) {
+    pub(crate) fn log(&self) {
         match self {
             Self::Retrying(resource, error) => {
                 tracing::warn!(%resource, error, "cannot release the resource; retrying in the background");
@@ -116,7 +117,7 @@ struct Entry {
     is_reported: bool,
 }
 
-pub(super) struct CleanupQueue {
+pub(crate) struct CleanupQueue {
     /// The timeout of the client's calls.
     timeout: Duration,
     entries: BTreeMap<JobId, Entry>,
@@ -159,7 +160,7 @@ impl CleanupQueue {
         self.entries.is_empty()
     }
 
-    pub(super) fn push(&mut self, now: BootInstant, mut job: Job) {
+    pub(crate) fn push(&mut self, now: BootInstant, mut job: Job) {
         if job.timeout.is_some_and(|timeout| timeout < self.timeout) {
             // An impatient caller must not end the retries early.
             job.lifetime = job.lifetime.max(self.timeout);
@@ -188,7 +189,7 @@ impl CleanupQueue {
     }
 
     /// The next call, if one may start. Report its end to [`complete`](Self::complete).
-    pub(super) fn next_call(&mut self, now: BootInstant) -> Option<Call> {
+    pub(crate) fn next_call(&mut self, now: BootInstant) -> Option<Call> {
         if self.running() >= RUNNING_MAX {
             return None;
         }
@@ -223,7 +224,7 @@ impl CleanupQueue {
         })
     }
 
-    pub(super) fn complete(&mut self, now: BootInstant, id: JobId, result: CleanupResult) {
+    pub(crate) fn complete(&mut self, now: BootInstant, id: JobId, result: CleanupResult) {
         self.probe.take_if(|probe| *probe == id);
         let Some(entry) = self.entries.get_mut(&id) else {
             return;
@@ -270,7 +271,7 @@ impl CleanupQueue {
 
     /// Gives up a call that will never end, and all other requests if no call is left to start them. Callers that wait
     /// get no result.
-    pub(super) fn abandon(&mut self, id: JobId, reason: &str) {
+    pub(crate) fn abandon(&mut self, id: JobId, reason: &str) {
         self.probe.take_if(|probe| *probe == id);
         self.give_up(id, reason);
         if self.running() == 0 {
@@ -282,7 +283,7 @@ impl CleanupQueue {
         }
     }
 
-    pub(super) fn resources(&self) -> Vec<ResourceName> {
+    pub(crate) fn resources(&self) -> Vec<ResourceName> {
         let requests = self.entries.values().map(|entry| &entry.job.request);
         let resources: BTreeSet<_> = requests.map(Request::resource).collect();
         resources.into_iter().cloned().collect()
@@ -290,7 +291,7 @@ impl CleanupQueue {
 
     /// How long a program that ends waits: until the newest request has had its timeout, and at least briefly. `None` if
     /// the queue is empty.
-    pub(super) fn final_wait(&self, now: BootInstant) -> Option<Duration> {
+    pub(crate) fn final_wait(&self, now: BootInstant) -> Option<Duration> {
         let age = now.since(self.entries.values().next_back()?.created);
         Some(
             self.timeout
@@ -300,7 +301,7 @@ impl CleanupQueue {
     }
 
     /// Warns once about each request that is left, because the program is about to end.
-    pub(super) fn report_rest(&mut self, reason: &str) {
+    pub(crate) fn report_rest(&mut self, reason: &str) {
         for entry in self.entries.values_mut() {
             if !std::mem::replace(&mut entry.is_reported, true) {
                 self.warnings.push(entry.job.give_up(reason));
@@ -314,7 +315,8 @@ mod tests {
     use fencepost_core::{grant::Ttl, token::TokenValue};
 
     use super::*;
-    use crate::{AcquireRequest, ErrorKind};
+    use crate::base::error::ErrorKind;
+    use crate::base::request::AcquireRequest;
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -11,7 +11,8 @@ mod enabled {
     use fencepost_core::{secrets, switch};
     use fencepost_tls::{HandshakeError, TlsFiles};
 
-    use crate::{Options, SettingsError, credentials::access_token::AccessToken};
+    use crate::base::settings::{Options, SettingsError};
+    use crate::transport::credentials::access_token::AccessToken;
 
     pub(crate) use fencepost_tls::ClientTls;
 
@@ -143,7 +144,8 @@ mod enabled {
     use fencepost_dial::Dialer;
     use tonic::transport::{Channel, Endpoint};
 
-    use crate::{Options, SettingsError, credentials::access_token::AccessToken};
+    use crate::base::settings::{Options, SettingsError};
+    use crate::transport::credentials::access_token::AccessToken;
 
     /// There is no value of this type.
     #[derive(Clone)]

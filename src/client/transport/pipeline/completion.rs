@@ -1,14 +1,21 @@
-//! When a stream or a connection has last [completed](crate::slow_nodes) a call. The address of a node does not say that:
-//! behind a load balancer, one stream may be stuck while another works.
+//! When a stream or a connection has last [completed](crate::routing::slow_nodes) a call. The address of a node does
+//! not say that: behind a load balancer, one stream may be stuck while another works.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::clock::{BootInstant, Clock};
-use crate::slow_nodes::excuses;
+use crate::base::clock::{BootInstant, Clock};
 
 /// How long a connection counts as one to a load balancer, after another node has answered on it.
 const BALANCED_FOR: Duration = Duration::from_secs(60);
+
+/// A completed call excuses timeouts for this long.
+const EXCUSED_FOR: Duration = Duration::from_millis(500);
+
+/// Returns whether a call that has completed `at` this time excuses the timeout of an attempt that was `sent` before.
+pub(crate) fn excuses(at: BootInstant, sent: BootInstant, now: BootInstant) -> bool {
+    sent < at && now.since(at) <= EXCUSED_FOR
+}
 
 pub(super) struct LastCompletion {
     clock: Arc<dyn Clock>,
@@ -64,11 +71,12 @@ impl LastCompletion {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Environment;
+    use crate::base::clock::BootClock;
 
     #[test]
     fn calls_that_different_nodes_complete_excuse_nothing() {
-        let completion = LastCompletion::new(&Environment::default().clock);
+        let clock: Arc<dyn Clock> = Arc::new(BootClock);
+        let completion = LastCompletion::new(&clock);
         completion.record_from(1);
         assert!(completion.lock().balanced_until.is_none());
         completion.record_from(2);

@@ -11,13 +11,12 @@ use fencepost_proto::v1::pipeline_request::Operation;
 use fencepost_proto::v1::pipeline_response::Answer;
 use tokio::time::sleep;
 
-use crate::clock::{BootInstant, Clock};
-use crate::credentials::access_token::AuthorizedChannel;
-
 use super::completion::LastCompletion;
 use super::single_calls::{SingleCalls, Slot};
 use super::stream::{PendingOperation, Phase, PipelineStream};
 use super::{OperationClass, OperationError};
+use crate::base::clock::{BootInstant, Clock};
+use crate::transport::credentials::access_token::AuthorizedChannel;
 
 /// The pause after a stream that did not work, from when it was opened. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

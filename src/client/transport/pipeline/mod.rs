@@ -17,8 +17,8 @@
 //! hours.
 //!
 //! The wait for a slot is part of an attempt, because the slots belong to one node and the next may have room. After
-//! such a timeout, the client avoids the node only until its next response. At a [slow node](super::slow_nodes), new work
-//! has a lower limit, for which it waits before its attempt.
+//! such a timeout, the client avoids the node only until its next response. At a [slow
+//! node](crate::routing::slow_nodes), new work has a lower limit, for which it waits before its attempt.
 //!
 //! # Failures
 //!
@@ -40,6 +40,7 @@ mod connection;
 mod single_calls;
 mod stream;
 
+pub(crate) use completion::excuses;
 pub(crate) use connection::Connection;
 
 use std::time::Duration;

@@ -16,10 +16,9 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Status};
 
-use crate::credentials::access_token::AuthorizedChannel;
-
 use super::completion::LastCompletion;
 use super::{OperationClass, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
+use crate::transport::credentials::access_token::AuthorizedChannel;
 
 /// The maximum number of calls of each class on the main connection.
 const CALLS_MAX: usize = 24;

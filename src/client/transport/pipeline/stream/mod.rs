@@ -20,10 +20,9 @@ use tokio::task::AbortHandle;
 use tokio_stream::Stream;
 use tonic::{Code, Status};
 
-use crate::error::is_recall;
-
 use super::completion::LastCompletion;
 use super::{OperationClass, OperationError};
+use crate::base::error::is_recall;
 
 /// The maximum number of operations of each class in flight on one stream. A node accepts twice as many, so
 /// it never has to stop reading.
@@ -356,8 +355,8 @@ impl Stream for RequestStream {
 mod tests {
     use super::phases::IDLE_TIMEOUT;
     use super::*;
-    use crate::clock::{BootClock, Clock};
-    use crate::pipeline::SILENT;
+    use crate::base::clock::{BootClock, Clock};
+    use crate::transport::pipeline::SILENT;
     use fencepost_proto::v1::{InspectRequest, InspectResponse};
     use tokio::time::timeout;
 

@@ -11,12 +11,11 @@ use futures_util::FutureExt as _;
 use tokio::time::{sleep, timeout};
 use tonic::{Status, Streaming};
 
-use crate::credentials::access_token::AuthorizedChannel;
-use crate::pipeline::completion::LastCompletion;
-use crate::pipeline::{OperationError, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
-use crate::response::{is_connect_error, is_end_of_call};
-
 use super::{PipelineStream, RequestStream, wake};
+use crate::transport::credentials::access_token::AuthorizedChannel;
+use crate::transport::failure::{is_connect_error, is_end_of_call};
+use crate::transport::pipeline::completion::LastCompletion;
+use crate::transport::pipeline::{OperationError, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
 
 /// A stream without operations in flight is closed after this time. An idle client has no open stream, and so
 /// sends no pings that a proxy could object to.
@@ -30,7 +29,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 const AGE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::pipeline) enum Phase {
+pub(in crate::transport::pipeline) enum Phase {
     /// The connection has not taken the first probe yet.
     #[default]
     Connecting,
@@ -47,7 +46,7 @@ pub(in crate::pipeline) enum Phase {
 }
 
 impl Phase {
-    pub(in crate::pipeline) fn is_new(self) -> bool {
+    pub(in crate::transport::pipeline) fn is_new(self) -> bool {
         matches!(self, Self::Connecting | Self::Probing)
     }
 
@@ -58,7 +57,7 @@ impl Phase {
 
 impl PipelineStream {
     /// Opens a stream over `channel`. If streams are known to work there, it is ready before its probe has a response.
-    pub(in crate::pipeline) fn open(
+    pub(in crate::transport::pipeline) fn open(
         channel: AuthorizedChannel,
         last_completion: LastCompletion,
         is_known_to_work: bool,
@@ -75,21 +74,21 @@ impl PipelineStream {
         stream
     }
 
-    pub(in crate::pipeline) fn phase(&self) -> Phase {
+    pub(in crate::transport::pipeline) fn phase(&self) -> Phase {
         self.state().phase
     }
 
-    pub(in crate::pipeline) fn is_old(&self) -> bool {
+    pub(in crate::transport::pipeline) fn is_old(&self) -> bool {
         self.is_old.load(Ordering::Relaxed)
     }
 
     /// Waits until the stream has a connection, or has ended.
-    pub(in crate::pipeline) async fn connected(&self) {
+    pub(in crate::transport::pipeline) async fn connected(&self) {
         self.wait_while(|phase| phase == Phase::Connecting).await;
     }
 
     /// Waits until the first probe has a response, or the stream has ended. Fails if there was no connection.
-    pub(in crate::pipeline) async fn probed(&self) -> Result<(), Status> {
+    pub(in crate::transport::pipeline) async fn probed(&self) -> Result<(), Status> {
         self.wait_while(Phase::is_new).await;
         self.state().connect_error.clone().map_or(Ok(()), Err)
     }
@@ -132,14 +131,14 @@ impl PipelineStream {
     }
 
     /// Retires the stream because of a timeout after `waited`, unless that is excused.
-    pub(in crate::pipeline) fn retire_if_stuck(&self, waited: Duration) {
+    pub(in crate::transport::pipeline) fn retire_if_stuck(&self, waited: Duration) {
         if !self.last_completion.excuses(waited) {
             self.retire();
         }
     }
 
     /// Lets a ready stream take no more operations.
-    pub(in crate::pipeline) fn retire(&self) {
+    pub(in crate::transport::pipeline) fn retire(&self) {
         let mut state = self.state();
         if state.phase != Phase::Ready {
             return;
@@ -182,7 +181,7 @@ impl PipelineStream {
         }
     }
 
-    pub(in crate::pipeline) fn abort(&self, reason: &'static str) {
+    pub(in crate::transport::pipeline) fn abort(&self, reason: &'static str) {
         self.close(&Status::unavailable(reason), false);
         if let Some(task) = self.task.get() {
             task.abort();

@@ -1,0 +1,139 @@
+//! Releases and withdrawals that their callers cannot repeat. They run in the background until a node answers.
+//!
+//! The [queue](crate::leases::cleanup) decides what to call. Each call is a task, which starts the next calls when it
+//! ends. No task stays, so cleanup ties a client to no runtime, and a panic here does not affect the renewals.
+
+use std::time::Duration;
+
+use fencepost_core::resource::ResourceName;
+use tokio::runtime::Handle;
+
+use super::Client;
+use crate::base::error::Error;
+use crate::base::outcome::{ReleaseOutcome, RenewOutcome, Renewal};
+use crate::leases::cleanup::{Call, Job, JobId, Request};
+
+impl Client {
+    /// Waits until every dropped lock is released, and every acquire whose future was dropped is withdrawn. Call it
+    /// before the program exits. Otherwise, these resources stay locked until their leases expire.
+    ///
+    /// It waits at most for the [timeout](crate::Options::timeout), and only 2 s for calls that have already failed for
+    /// this long. It then logs a warning for each resource that is left. The client goes on trying while its runtime runs.
+    /// A [listener](crate::Options::listener) gets one more second for its last events, and so does the log.
+    ///
+    /// ```no_run
+    /// # async fn example(client: fencepost::Client, lock: fencepost::HeldLock) {
+    /// drop(lock);
+    /// client.finish().await;
+    /// # }
+    /// ```
+    pub async fn finish(&self) {
+        self.finish_cleanup().await;
+        self.flush_events().await;
+    }
+
+    pub(crate) async fn finish_cleanup(&self) {
+        let cleanup = &self.shared.cleanup;
+        let emptied = cleanup.emptied.notified();
+        let wait = cleanup.queue().final_wait(self.now());
+        if let Some(wait) = wait
+            && tokio::time::timeout(wait, emptied).await.is_err()
+        {
+            cleanup.queue().report_rest("no node has answered in time");
+            cleanup.publish(&self.shared.log);
+        }
+    }
+
+    pub(crate) async fn flush_events(&self) {
+        if let Some(events) = &self.shared.events {
+            events.flush(&self.shared.log).await;
+        }
+        self.shared.log.flush().await;
+    }
+
+    /// The resources that the client is still releasing or withdrawing in the background. They may stay locked if the
+    /// program exits now; see [`finish`](Self::finish).
+    #[must_use]
+    pub fn unreleased(&self) -> Vec<ResourceName> {
+        self.shared.cleanup.queue().resources()
+    }
+
+    /// Queues `job`, and starts the calls that are due on `runtime`. Without one, the job is given up.
+    pub(crate) fn clean_up(&self, job: Job, runtime: Option<&Handle>) {
+        let Some(runtime) = runtime else {
+            let warning = job.give_up(NO_RUNTIME);
+            return self.shared.log.write(move || warning.log());
+        };
+        self.shared.cleanup.queue().push(self.now(), job);
+        self.start_cleanup(runtime);
+    }
+
+    fn start_cleanup(&self, runtime: &Handle) {
+        loop {
+            // Not under the lock: a runtime that has ended drops the task immediately, and `RunningCall` locks.
+            let Some(call) = self.shared.cleanup.queue().next_call(self.now()) else {
+                return;
+            };
+            let running = RunningCall {
+                client: self.clone(),
+                id: Some(call.id),
+            };
+            runtime.spawn(running.run(call));
+        }
+    }
+
+    /// Releases a grant, or lets its lease end with its minimum hold.
+    async fn end_hold(&self, grant: &Renewal, timeout: Duration) -> Result<ReleaseOutcome, Error> {
+        let holds = &self.shared.cleanup.minimum_holds;
+        let Some(end) = holds.end(self.now(), grant.token) else {
+            return self.release_within(grant, timeout).await;
+        };
+        Ok(match self.renew_until(grant, end, timeout).await? {
+            RenewOutcome::Renewed { .. } => ReleaseOutcome::Released,
+            RenewOutcome::Ended(ended) => ReleaseOutcome::Ended(ended),
+            RenewOutcome::Unknown => ReleaseOutcome::Unknown,
+        })
+    }
+}
+
+const NO_RUNTIME: &str = "the runtime has shut down";
+
+/// Gives its job up if the task is dropped.
+struct RunningCall {
+    client: Client,
+    /// `None` when the call has ended.
+    id: Option<JobId>,
+}
+
+impl RunningCall {
+    async fn run(mut self, call: Call) {
+        let client = &self.client;
+        if !call.delay.is_zero() {
+            tokio::time::sleep(call.delay).await;
+        }
+        let result = match &call.request {
+            Request::Release(grant) => client.end_hold(grant, call.timeout).await.map(Some),
+            Request::Withdraw(withdrawal) => {
+                let withdrawn = client.withdraw_and_release(withdrawal, call.timeout);
+                withdrawn.await.map(|()| None)
+            }
+        };
+        self.id = None;
+        client
+            .shared
+            .cleanup
+            .queue()
+            .complete(client.now(), call.id, result);
+        client.start_cleanup(&Handle::current());
+    }
+}
+
+impl Drop for RunningCall {
+    fn drop(&mut self) {
+        let cleanup = &self.client.shared.cleanup;
+        if let Some(id) = self.id {
+            cleanup.queue().abandon(id, NO_RUNTIME);
+        }
+        cleanup.publish(&self.client.shared.log);
+    }
+}
