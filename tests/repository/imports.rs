@@ -1,4 +1,5 @@
-//! The folders of the command line, of `raft` and of `api` import in one direction, and no command imports another command.
+//! The folders of the command line, of the client, of `raft` and of `api` import in one direction, and no command imports
+//! another command.
 
 use std::iter::Peekable;
 
@@ -38,6 +39,18 @@ const API_GROUPS: [&str; 6] = [
     "routing",
     "call",
     "transport",
+];
+
+/// The layers of `src/client`, with the same rule.
+const CLIENT_LAYERS: [&str; 8] = [
+    "base",
+    "transport",
+    "routing",
+    "leases",
+    "call",
+    "api",
+    "hold",
+    "legacy",
 ];
 
 /// Returns the module of a file, from the root of its crate.
@@ -131,6 +144,23 @@ fn group_rule(from: &[&str], path: &[&str]) -> Option<&'static str> {
     }
 }
 
+fn client_rule(from: &[&str], path: &[&str]) -> Option<&'static str> {
+    let rank = |path: &[&str]| {
+        CLIENT_LAYERS
+            .iter()
+            .position(|layer| path.first() == Some(layer))
+    };
+    match (rank(from), rank(path)) {
+        _ if from == ["lib"] => None,
+        // Its deprecation warnings must name public paths, so it has an alias for the root.
+        _ if from == ["legacy", "client"] && path.is_empty() => None,
+        (None, _) => Some("its layer is missing from CLIENT_LAYERS"),
+        // The root exports names of all layers, so it would hide an upward import.
+        (_, None) => Some("import it from its layer, not from the crate root"),
+        (own, other) => (other > own).then_some("a layer may import only the layers before it"),
+    }
+}
+
 /// Returns the full paths of the names that `raft/mod.rs` imports from its groups.
 fn reexports(tokens: &[String]) -> Vec<Vec<&str>> {
     let mut paths = Vec::new();
@@ -146,10 +176,17 @@ fn forbidden_imports(tree: &Tree) -> Vec<String> {
     let root = tree.files_in(&["src/server/raft/mod.rs"], "").next();
     let root = root.map_or(Vec::new(), |file| tokens(&file.text));
     let reexports = reexports(&root);
-    for file in tree.files_in(&["src/cli/", "src/server/raft/", "src/server/api/"], ".rs") {
-        let broken_rule = match file.path.starts_with("src/cli/") {
-            true => cli_rule,
-            false => group_rule,
+    let folders = [
+        "src/cli/",
+        "src/client/",
+        "src/server/raft/",
+        "src/server/api/",
+    ];
+    for file in tree.files_in(&folders, ".rs") {
+        let broken_rule = match file.path.split('/').nth(1) {
+            Some("cli") => cli_rule,
+            Some("client") => client_rule,
+            _ => group_rule,
         };
         let (from, tokens) = (module(file), tokens(&file.text));
         let mut paths = Vec::new();
@@ -162,6 +199,8 @@ fn forbidden_imports(tree: &Tree) -> Vec<String> {
             };
             if rest.next_if_eq(&"::").is_some() {
                 read_paths(&mut rest, start.to_vec(), &mut paths);
+            } else if rest.peek() == Some(&"as") {
+                paths.push(start.to_vec());
             }
         }
         for path in paths {
@@ -182,6 +221,10 @@ fn check(path: &str, code: &str) -> Vec<String> {
     forbidden_imports(&Tree::from_files(&[(&format!("src/cli/{path}"), code)]))
 }
 
+fn check_client(path: &str, code: &str) -> Vec<String> {
+    forbidden_imports(&Tree::from_files(&[(&format!("src/client/{path}"), code)]))
+}
+
 #[test]
 fn folders_import_in_one_direction() {
     let tree = Tree::read();
@@ -190,6 +233,9 @@ fn folders_import_in_one_direction() {
             .iter()
             .all(|folder| tree.has(&format!("src/cli/{folder}")))
     );
+    for layer in CLIENT_LAYERS {
+        assert!(tree.has(&format!("src/client/{layer}")), "{layer}");
+    }
     assert_none(&forbidden_imports(&tree));
 }
 
@@ -247,4 +293,42 @@ fn an_import_of_a_later_group_of_the_api_is_detected() {
         &["before it"],
     );
     assert_one(&check("use super::super::Api;"), &["from its group"]);
+}
+
+#[test]
+fn an_upward_import_in_the_client_is_detected() {
+    let allowed = "use super::state;\nuse crate::{base::error::Error, routing::router};";
+    assert_none(&check_client("call/a.rs", allowed));
+    for (path, code) in [
+        ("call/a.rs", "use crate::{base::log, hold::Hold};"),
+        ("call/a.rs", "fn f(hold: crate::hold::Hold) {}"),
+        ("call/mod.rs", "use super::hold::Hold;"),
+    ] {
+        assert_one(
+            &check_client(path, code),
+            &[path, "`hold::Hold`", "before it"],
+        );
+    }
+    assert_one(
+        &check_client("new.rs", "use crate::base::log;"),
+        &["CLIENT_LAYERS"],
+    );
+}
+
+#[test]
+fn an_import_from_the_root_of_the_client_is_detected() {
+    for (path, code) in [
+        ("hold/a.rs", "use crate::Error;"),
+        ("hold/a.rs", "use crate::{Error, api::Client};"),
+        ("hold/a.rs", "use crate::*;"),
+        ("hold/a.rs", "use crate as fencepost;"),
+        ("hold/mod.rs", "use super::Error;"),
+    ] {
+        assert_one(&check_client(path, code), &[path, "crate root"]);
+    }
+    assert_none(&check_client(
+        "hold/a.rs",
+        "/// See [`Error`](crate::Error).",
+    ));
+    assert_none(&check_client("lib.rs", "pub use crate::hold::Hold;"));
 }
