@@ -115,12 +115,12 @@ impl Client {
         request: &mut AcquireRequest,
     ) -> Result<AcquireOutcome, Error> {
         loop {
-            self.shared.verify(attempts).await?;
+            self.state.verify(attempts).await?;
             if request.key.asked_at.is_none() {
                 request.key.asked_at = self.with_cluster(KnownCluster::asked_at);
             }
             let answer = self
-                .shared
+                .state
                 .call::<Acquire>(attempts, |now| {
                     request.count_send(now);
                     request.to_message()
@@ -145,9 +145,9 @@ impl Client {
         attempts: &mut Attempts,
     ) -> Result<(), Error> {
         attempts.tried.clear();
-        let mut inspect = self.shared.attempts_within::<Inspect>(attempts);
+        let mut inspect = self.state.attempts_within::<Inspect>(attempts);
         let resource = request.resource.to_string();
-        self.shared
+        self.state
             .call::<Inspect>(&mut inspect, |_| v1::InspectRequest {
                 resource: resource.clone(),
                 ..v1::InspectRequest::default()
@@ -159,7 +159,7 @@ impl Client {
             self.with_cluster(KnownCluster::asked_at),
         );
         // The attempts allow more time than the request, whose wait may be the longest one.
-        let remaining = attempts.remaining_wait(self.shared.clock.now());
+        let remaining = attempts.remaining_wait(self.state.clock.now());
         request.sent_wait = remaining.min(request.wait);
         Ok(())
     }
@@ -192,7 +192,7 @@ impl Client {
         granted: v1::Granted,
     ) -> Result<AcquiredGrant, DecodeError> {
         let token = fencepost_proto::convert::token(granted.token)?;
-        self.shared.record_token(token.value().get());
+        self.state.record_token(token.value().get());
         let lease = Duration::from_millis(granted.lease_ms);
         let issuer = convert::required(self.issuer(), "issuer")?;
         // A grant from the queue needs no claim if it already has its whole TTL, and most of that is certainly left.
@@ -221,7 +221,7 @@ impl Client {
     }
 
     pub(super) fn new_request_id(&self) -> RequestId {
-        RequestId::from(self.shared.rng.request_id())
+        RequestId::from(self.state.rng.request_id())
     }
 }
 

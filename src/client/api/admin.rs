@@ -134,14 +134,14 @@ impl Client {
     ) -> Result<T, Error> {
         let mut attempts = self.attempts::<M>();
         let timeout =
-            attempts.next_timeout(self.shared.options.attempt_timeout, self.shared.clock.now());
+            attempts.next_timeout(self.state.options.attempt_timeout, self.state.clock.now());
         attempts.count = 1;
-        match self.shared.send_once::<M>(address, request, timeout).await {
+        match self.state.send_once::<M>(address, request, timeout).await {
             Ok(response) => decode(response).map_err(|error| self.bad_answer(&attempts, error)),
             Err(error) => {
                 let kind = attempts.record_failure(address.clone(), error);
                 Err(self
-                    .shared
+                    .state
                     .error(&attempts, kind.unwrap_or(ErrorKind::Unavailable)))
             }
         }
@@ -151,7 +151,7 @@ impl Client {
     /// each of them.
     #[must_use]
     pub fn endpoints(&self) -> Vec<Address> {
-        self.shared.view().router.configured().to_vec()
+        self.state.view().router.configured().to_vec()
     }
 
     /// Returns the caller as the cluster knows it. `None` if the cluster has no access control.

@@ -33,45 +33,45 @@ impl Client {
     }
 
     pub(crate) async fn finish_cleanup(&self) {
-        let cleanup = &self.shared.cleanup;
+        let cleanup = &self.state.cleanup;
         let emptied = cleanup.emptied.notified();
         let wait = cleanup.queue().final_wait(self.now());
         if let Some(wait) = wait
             && tokio::time::timeout(wait, emptied).await.is_err()
         {
             cleanup.queue().report_rest("no node has answered in time");
-            cleanup.publish(&self.shared.log);
+            cleanup.publish(&self.state.log);
         }
     }
 
     pub(crate) async fn flush_events(&self) {
-        if let Some(events) = &self.shared.events {
-            events.flush(&self.shared.log).await;
+        if let Some(events) = &self.state.events {
+            events.flush(&self.state.log).await;
         }
-        self.shared.log.flush().await;
+        self.state.log.flush().await;
     }
 
     /// The resources that the client is still releasing or withdrawing in the background. They may stay locked if the
     /// program exits now; see [`finish`](Self::finish).
     #[must_use]
     pub fn unreleased(&self) -> Vec<ResourceName> {
-        self.shared.cleanup.queue().resources()
+        self.state.cleanup.queue().resources()
     }
 
     /// Queues `job`, and starts the calls that are due on `runtime`. Without one, the job is given up.
     pub(crate) fn clean_up(&self, job: Job, runtime: Option<&Handle>) {
         let Some(runtime) = runtime else {
             let warning = job.give_up(NO_RUNTIME);
-            return self.shared.log.write(move || warning.log());
+            return self.state.log.write(move || warning.log());
         };
-        self.shared.cleanup.queue().push(self.now(), job);
+        self.state.cleanup.queue().push(self.now(), job);
         self.start_cleanup(runtime);
     }
 
     fn start_cleanup(&self, runtime: &Handle) {
         loop {
             // Not under the lock: a runtime that has ended drops the task immediately, and `RunningCall` locks.
-            let Some(call) = self.shared.cleanup.queue().next_call(self.now()) else {
+            let Some(call) = self.state.cleanup.queue().next_call(self.now()) else {
                 return;
             };
             let running = RunningCall {
@@ -84,7 +84,7 @@ impl Client {
 
     /// Releases a grant, or lets its lease end with its minimum hold.
     async fn end_hold(&self, grant: &Renewal, timeout: Duration) -> Result<ReleaseOutcome, Error> {
-        let holds = &self.shared.cleanup.minimum_holds;
+        let holds = &self.state.cleanup.minimum_holds;
         let Some(end) = holds.end(self.now(), grant.token) else {
             return self.release_within(grant, timeout).await;
         };
@@ -120,7 +120,7 @@ impl RunningCall {
         };
         self.id = None;
         client
-            .shared
+            .state
             .cleanup
             .queue()
             .complete(client.now(), call.id, result);
@@ -130,10 +130,10 @@ impl RunningCall {
 
 impl Drop for RunningCall {
     fn drop(&mut self) {
-        let cleanup = &self.client.shared.cleanup;
+        let cleanup = &self.client.state.cleanup;
         if let Some(id) = self.id {
             cleanup.queue().abandon(id, NO_RUNTIME);
         }
-        cleanup.publish(&self.client.shared.log);
+        cleanup.publish(&self.client.state.log);
     }
 }

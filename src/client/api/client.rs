@@ -16,7 +16,7 @@ use crate::base::log::Log;
 use crate::base::rng::Rng;
 use crate::base::settings::{Options, SettingsError, TIMEOUT_MIN};
 use crate::call::attempts::Attempts;
-use crate::call::state::Shared;
+use crate::call::state::ClientState;
 use crate::leases::renewer_state::Renewer;
 use crate::routing::known_cluster::KnownCluster;
 use crate::routing::router::Router;
@@ -26,7 +26,7 @@ use crate::transport::method::Method;
 /// A client of one cluster. Clones share connections and state.
 #[derive(Clone)]
 pub struct Client {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) state: Arc<ClientState>,
     pub(crate) renewer: Arc<Renewer>,
     /// The timeout of calls. The clone in a hold may have another one than the options.
     pub(crate) timeout: Duration,
@@ -118,13 +118,14 @@ impl Client {
         let start = |listener| EventQueue::start(listener, &environment.clock);
         let events = options.listener.clone().map(start).transpose();
         let events = events.map_err(|error| SettingsError::Thread(error.to_string()))?;
-        let mut shared = Shared::new(options, environment.clock, rng, connections, router, events);
-        if !Arc::ptr_eq(&shared.clock, &DEFAULT_CLOCK) {
-            shared.log = Log::without_thread();
+        let mut state =
+            ClientState::new(options, environment.clock, rng, connections, router, events);
+        if !Arc::ptr_eq(&state.clock, &DEFAULT_CLOCK) {
+            state.log = Log::without_thread();
         }
         Ok(Self {
-            timeout: shared.options.timeout,
-            shared: Arc::new(shared),
+            timeout: state.options.timeout,
+            state: Arc::new(state),
             renewer: Arc::default(),
         })
     }
@@ -144,19 +145,19 @@ impl Client {
     /// The address of the leader, as named by the latest responses.
     #[must_use]
     pub fn leader(&self) -> Option<Address> {
-        self.shared.view().router.leader().cloned()
+        self.state.view().router.leader().cloned()
     }
 
     /// How many attempts were retries, over all calls.
     #[must_use]
     pub fn resends(&self) -> u64 {
-        self.shared.resends.load(Ordering::Relaxed)
+        self.state.resends.load(Ordering::Relaxed)
     }
 
     /// The current time on the clock of [`AcquiredGrant::safe_until`](crate::AcquiredGrant::safe_until).
     #[must_use]
     pub fn now(&self) -> BootInstant {
-        self.shared.clock.now()
+        self.state.clock.now()
     }
 
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
@@ -164,11 +165,11 @@ impl Client {
     }
 
     pub(crate) fn attempts<M: Method>(&self) -> Attempts {
-        self.shared.attempts_for::<M>(self.timeout)
+        self.state.attempts_for::<M>(self.timeout)
     }
 
     pub(crate) fn with_cluster<T>(&self, read: impl FnOnce(&KnownCluster) -> T) -> Option<T> {
-        self.shared.view().cluster.as_ref().map(read)
+        self.state.view().cluster.as_ref().map(read)
     }
 
     /// Sends `request`, with retries where that is safe, and decodes the response.
@@ -187,14 +188,14 @@ impl Client {
         request: M::Request,
         decode: impl FnOnce(M::Response) -> Result<T, DecodeError>,
     ) -> Result<T, Error> {
-        let mut attempts = self.shared.attempts_for::<M>(timeout);
+        let mut attempts = self.state.attempts_for::<M>(timeout);
         let prepare = |_| request.clone();
-        let answer = self.shared.call::<M>(&mut attempts, prepare).await?;
+        let answer = self.state.call::<M>(&mut attempts, prepare).await?;
         decode(answer.response).map_err(|error| self.bad_answer(&attempts, error))
     }
 
     /// The error for a response that is not valid. The call may have taken effect.
     pub(crate) fn bad_answer(&self, attempts: &Attempts, error: DecodeError) -> Error {
-        self.shared.bad_answer(attempts, error.0)
+        self.state.bad_answer(attempts, error.0)
     }
 }

@@ -64,7 +64,7 @@ impl Client {
             Ok(ReportOutcome::Foreign { expected }) => {
                 if last != LastReport::Foreign {
                     let (guard, issuer) = (monitor.name().to_owned(), sequencer.issuer.clone());
-                    self.shared.log.write(move || {
+                    self.state.log.write(move || {
                         tracing::warn!(guard, %issuer, %expected, "a guard reports its tokens to a cluster that did not issue them");
                     });
                 }
@@ -73,7 +73,7 @@ impl Client {
             Err(error) => {
                 if last != LastReport::Failed {
                     let guard = monitor.name().to_owned();
-                    self.shared.log.write(move || {
+                    self.state.log.write(move || {
                         tracing::warn!(guard, %error, "could not report a token to its issuer; retrying");
                     });
                 }

@@ -29,7 +29,7 @@ impl Client {
     /// [`acquire_with`](Self::acquire_with).
     #[must_use]
     pub fn unique_holder(&self, name: Option<&Holder>) -> Holder {
-        let random = u128::from_be_bytes(self.shared.rng.request_id());
+        let random = u128::from_be_bytes(self.state.rng.request_id());
         match name {
             Some(name) => with_suffix(name.as_str(), random),
             None => process_holder(std::process::id(), random),

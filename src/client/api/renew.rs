@@ -35,7 +35,7 @@ impl Client {
     ) -> Result<Vec<RenewOutcome>, Error> {
         self.renewer.record_ttls(self.now(), renewals);
         let request = |_| renew_request(renewals);
-        let answer = self.shared.call::<Renew>(&mut attempts, request).await?;
+        let answer = self.state.call::<Renew>(&mut attempts, request).await?;
         let mut outcomes = self.decode_renewals(&attempts, renewals, answer)?;
         self.renewer
             .limit_deadlines(self.now(), renewals, &mut outcomes);
@@ -51,10 +51,10 @@ impl Client {
         timeout: Duration,
         on_silence: impl FnOnce(Error) + Send,
     ) -> Result<Vec<RenewOutcome>, Error> {
-        let mut attempts = self.shared.attempts_for::<Renew>(timeout);
+        let mut attempts = self.state.attempts_for::<Renew>(timeout);
         let request = renew_request(renewals);
         let call = self
-            .shared
+            .state
             .call_once::<Renew>(&mut attempts, request, patience, on_silence);
         let answer = call.await?;
         self.decode_renewals(&attempts, renewals, answer)
@@ -67,7 +67,7 @@ impl Client {
         end: BootInstant,
         timeout: Duration,
     ) -> Result<RenewOutcome, Error> {
-        let mut attempts = self.shared.attempts_for::<Renew>(timeout);
+        let mut attempts = self.state.attempts_for::<Renew>(timeout);
         let request = |now| {
             let rest = u64::try_from(end.since(now).as_nanos().div_ceil(1_000_000));
             let ttl_ms = rest.unwrap_or(u64::MAX).clamp(TTL_MS_MIN, TTL_MS_MAX);
@@ -77,7 +77,7 @@ impl Client {
             }];
             v1::RenewRequest { items }
         };
-        let answer = self.shared.call::<Renew>(&mut attempts, request).await?;
+        let answer = self.state.call::<Renew>(&mut attempts, request).await?;
         let mut outcomes = self.decode_renewals(&attempts, std::slice::from_ref(grant), answer)?;
         Ok(outcomes.remove(0))
     }

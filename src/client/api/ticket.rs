@@ -168,7 +168,7 @@ impl Client {
         ticket: &Ticket,
         attempts: &mut Attempts,
     ) -> Result<(), Error> {
-        self.shared.verify(attempts).await?;
+        self.state.verify(attempts).await?;
         let theirs = &ticket.sequencer.issuer;
         match self.issuer() {
             Some(ours) if ours != *theirs => {

@@ -16,7 +16,7 @@ use tokio::task::{JoinError, JoinSet};
 use tracing::warn;
 
 use super::attempts::{AttemptError, Attempts};
-use super::state::Shared;
+use super::state::ClientState;
 use crate::base::address::Address;
 use crate::base::error::{Cause, ClusterMismatch, Error, ErrorKind, NextStep};
 use crate::routing::known_cluster::{ClusterConflict, Succession};
@@ -44,7 +44,7 @@ enum ProbeResult {
     Unknown,
 }
 
-impl Shared {
+impl ClientState {
     /// Returns once the next attempt may be sent.
     pub(crate) async fn verify(self: &Arc<Self>, attempts: &mut Attempts) -> Result<(), Error> {
         if self.has_old_conflict() && !self.continues_in_conflict(attempts) {
@@ -162,10 +162,10 @@ impl Shared {
         let mut probes = JoinSet::new();
         let configured = self.view().router.configured().to_vec();
         for address in configured {
-            let shared = Arc::clone(self);
+            let state = Arc::clone(self);
             probes.spawn(async move {
                 let request = StatusRequest {};
-                let status = ShowStatus::send(&shared.connections, &address, request, timeout);
+                let status = ShowStatus::send(&state.connections, &address, request, timeout);
                 (address.clone(), status.await)
             });
         }
@@ -212,8 +212,8 @@ impl Shared {
         let (count, mut unusable, mut forming) = (configured.len(), 0, None);
         let mut is_denied = false;
         for address in configured {
-            let shared = Arc::clone(self);
-            probes.spawn(async move { shared.probe(&address, timeout).await });
+            let state = Arc::clone(self);
+            probes.spawn(async move { state.probe(&address, timeout).await });
         }
         while let Some(probe) = probes.join_next().await {
             match self.record_probe(attempts, probe)? {

@@ -16,7 +16,7 @@ use fencepost_proto::v1::{StatusRequest, StatusResponse};
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::state::Shared;
+use super::state::ClientState;
 use crate::base::address::Address;
 use crate::base::clock::BootInstant;
 use crate::routing::member_lists::advertises;
@@ -32,7 +32,7 @@ pub(crate) const MEMBERS_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// How long an endpoint that looks outdated has to answer as a member, before the client warns.
 const OUTDATED_GRACE: Duration = Duration::from_secs(1);
 
-impl Shared {
+impl ClientState {
     /// Takes the members from a `status` of the known cluster. Returns false if the list may be outdated.
     pub(crate) fn learn_members(
         self: &Arc<Self>,
@@ -85,14 +85,14 @@ impl Shared {
     /// Asks the `suspects` in the background, because a proxy may now lead to another member. Warns if one stays outdated.
     fn check_outdated(self: &Arc<Self>, suspects: Vec<Address>) {
         for suspect in &suspects {
-            let (shared, suspect) = (Arc::clone(self), suspect.clone());
-            tokio::spawn(async move { shared.read_members_at(&suspect).await });
+            let (state, suspect) = (Arc::clone(self), suspect.clone());
+            tokio::spawn(async move { state.read_members_at(&suspect).await });
         }
-        let shared = Arc::downgrade(self);
+        let state = Arc::downgrade(self);
         tokio::spawn(async move {
             sleep(OUTDATED_GRACE).await;
-            if let Some(shared) = shared.upgrade() {
-                shared.warn_once_if_outdated(&suspects);
+            if let Some(state) = state.upgrade() {
+                state.warn_once_if_outdated(&suspects);
             }
         });
     }
@@ -134,9 +134,9 @@ impl Shared {
         };
         view.member_lists.read_at = Some(now);
         drop(view);
-        let shared = Arc::clone(self);
+        let state = Arc::clone(self);
         tokio::spawn(async move {
-            shared.read_members().await;
+            state.read_members().await;
             drop(reading);
         });
     }

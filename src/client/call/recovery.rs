@@ -9,14 +9,14 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::attempts::{AttemptError, Attempts};
-use super::state::Shared;
+use super::state::ClientState;
 use crate::base::address::Address;
 use crate::base::error::{Error, ErrorKind, NextStep};
 
 /// For this long after a response of another cluster, new work fails without a call.
 const RECHECK_AFTER: Duration = Duration::from_secs(1);
 
-impl Shared {
+impl ClientState {
     /// Returns whether there is a conflict that may have ended.
     pub(crate) fn has_old_conflict(&self) -> bool {
         let seen_at = self.view().conflict_seen_at;
@@ -30,10 +30,10 @@ impl Shared {
         attempts: &Attempts,
     ) -> Result<(), Error> {
         if let Ok(checking) = Arc::clone(&self.rechecking).try_lock_owned() {
-            let shared = Arc::clone(self);
+            let state = Arc::clone(self);
             tokio::spawn(async move {
-                if shared.has_old_conflict() && !shared.finds_other_cluster().await {
-                    let mut view = shared.view();
+                if state.has_old_conflict() && !state.finds_other_cluster().await {
+                    let mut view = state.view();
                     (view.conflict, view.conflict_seen_at) = (None, None);
                 }
                 drop(checking);
@@ -75,8 +75,8 @@ impl Shared {
         let mut probes = JoinSet::new();
         let configured = self.view().router.configured().to_vec();
         for address in configured {
-            let shared = Arc::clone(self);
-            probes.spawn(async move { shared.leads_to_other_cluster(&address).await });
+            let state = Arc::clone(self);
+            probes.spawn(async move { state.leads_to_other_cluster(&address).await });
         }
         while let Some(result) = probes.join_next().await {
             if matches!(result, Ok(true)) {

@@ -8,7 +8,7 @@ use fencepost_proto::v1::ResponseHeader;
 use tonic::{Code, Status};
 
 use super::attempts::{AttemptError, RECALL_AGE_MIN};
-use super::state::{ClusterView, Shared};
+use super::state::{ClientState, ClusterView};
 use crate::base::address::Address;
 use crate::base::clock::BootInstant;
 use crate::base::error::{Cause, ErrorKind, NextStep, is_outcome_unknown, is_recall, next_step};
@@ -21,7 +21,7 @@ use crate::transport::pipeline::SILENT;
 /// The error of h2 for an answer of HTTP/1.
 const HTTP1_AS_FRAME: &str = "frame with invalid size";
 
-impl Shared {
+impl ClientState {
     /// Checks the header of a response and learns the leader from it. Here and below, `sent` is when the attempt began.
     pub(crate) fn check_header(
         &self,

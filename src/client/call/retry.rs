@@ -12,7 +12,7 @@ use tracing::warn;
 use super::attempts::{AttemptError, Attempts};
 use super::members::{MEMBERS_INTERVAL, MEMBERS_INTERVAL_MIN};
 use super::response;
-use super::state::Shared;
+use super::state::ClientState;
 use crate::base::address::Address;
 use crate::base::backoff;
 use crate::base::clock::BootInstant;
@@ -35,7 +35,7 @@ pub(crate) struct Answer<R> {
     pub(crate) sent: BootInstant,
 }
 
-impl Shared {
+impl ClientState {
     /// Calls `M`. `prepare` makes the request of each attempt; its argument is the time at which the attempt is
     /// sent.
     ///

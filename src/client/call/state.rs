@@ -33,7 +33,7 @@ const SLOW_ATTEMPTS_MAX: usize = 128;
 /// clients together.
 const SLOT_WATCHES_MAX: usize = 64;
 
-pub(crate) struct Shared {
+pub(crate) struct ClientState {
     pub(crate) options: Options,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) rng: Rng,
@@ -93,7 +93,7 @@ pub(crate) struct SharedLockWarnings {
     pub(crate) final_slash: AtomicBool,
 }
 
-impl Shared {
+impl ClientState {
     pub(crate) fn new(
         options: Options,
         clock: Arc<dyn Clock>,

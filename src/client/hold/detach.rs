@@ -109,7 +109,7 @@ impl HeldLock {
         if let Some(why) = self.why_not_detachable {
             return Err(Error::invalid("detach", "lease", why.to_owned()));
         }
-        let minimum_holds = &self.client.shared.cleanup.minimum_holds;
+        let minimum_holds = &self.client.state.cleanup.minimum_holds;
         let now = self.client.now();
         let why = match minimum_holds.end(now, self.token().value()) {
             Some(end) => format!(

@@ -69,7 +69,7 @@ impl HeldLock {
     /// The work starts now, and with it the minimum hold.
     pub(super) fn keep_at_least(&self, minimum: Option<Ttl>) {
         if let Some(minimum) = minimum {
-            let holds = &self.client.shared.cleanup.minimum_holds;
+            let holds = &self.client.state.cleanup.minimum_holds;
             holds.insert(self.client.now(), self.token().value(), minimum);
         }
     }
@@ -171,7 +171,7 @@ impl HeldLock {
         let mut changes = self.lease.subscribe();
         let (lease, clock) = (
             Arc::clone(&self.lease),
-            Arc::clone(&self.client.shared.clock),
+            Arc::clone(&self.client.state.clock),
         );
         async move {
             let mut change = pin!(wait_for(&mut changes, |state| state.lost().cloned()));
@@ -193,7 +193,7 @@ impl HeldLock {
         let mut changes = self.lease.subscribe();
         let (lease, clock) = (
             Arc::clone(&self.lease),
-            Arc::clone(&self.client.shared.clock),
+            Arc::clone(&self.client.state.clock),
         );
         async move {
             loop {

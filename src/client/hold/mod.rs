@@ -238,7 +238,7 @@ impl Hold {
                 Err(HoldError::Failed(error)) => {
                     let (now, resource) = (self.client.now(), self.resource.clone());
                     if now >= next_warning {
-                        self.client.shared.log.write(move || {
+                        self.client.state.log.write(move || {
                             warn!(resource = resource.as_str(), %error, "cannot acquire the resource; retrying");
                         });
                         next_warning = now.plus(WARNING_INTERVAL);
@@ -272,7 +272,7 @@ impl Hold {
             && is_held_here();
         if is_nested {
             let resource = self.resource.clone();
-            self.client.shared.log.write(move || {
+            self.client.state.log.write(move || {
                 warn!(%resource, "this client holds the resource: another of its tasks has the lock, or this hold is inside that one");
             });
         }
@@ -302,7 +302,7 @@ impl Hold {
             match result {
                 Err(error) if error.has_missed_turn() && !is_last => {
                     let text = error.to_string();
-                    self.client.shared.log.write(move || {
+                    self.client.state.log.write(move || {
                         info!(error = %text, "the cluster had no contact with this client; joining the queue again");
                     });
                     if wait < REQUEUE_WAIT_MIN {

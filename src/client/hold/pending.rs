@@ -30,7 +30,7 @@ impl<'a> PendingHold<'a> {
         resource: &'a ResourceName,
         start: impl FnOnce() -> BootInstant,
     ) -> Self {
-        let events = client.shared.events.as_ref();
+        let events = client.state.events.as_ref();
         Self {
             resource,
             events: events.map(|events| (events, start())),

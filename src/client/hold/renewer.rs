@@ -69,12 +69,12 @@ impl Drop for MarkLostOnDrop {
 async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
     let renewer = Arc::clone(&client.renewer);
     let mut calls = JoinSet::new();
-    let mut lowest_token = client.shared.lowest_token.subscribe();
+    let mut lowest_token = client.state.lowest_token.subscribe();
     let mut slews = SlewDetector::default();
-    let mut members = pin!(client.shared.follow_members());
+    let mut members = pin!(client.state.follow_members());
     while let Some((due, next)) = renewer.take_due(client.now(), calls.is_empty()) {
         if let Some(slew) = slews.check() {
-            client.shared.log.write(move || tracing::warn!("{slew}"));
+            client.state.log.write(move || tracing::warn!("{slew}"));
         }
         for batch in due.batches {
             calls.spawn(renew(client.clone(), batch));
@@ -83,7 +83,7 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
         if next.is_none() && calls.is_empty() {
             continue;
         }
-        let clock = Arc::clone(&client.shared.clock);
+        let clock = Arc::clone(&client.state.clock);
         let sleep = async {
             match next {
                 Some(next) => clock.sleep_until(next).await,
@@ -122,7 +122,7 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
 }
 
 async fn renew(client: Client, batch: RenewalBatch) -> (RenewalBatch, BatchResult) {
-    let clock = Arc::clone(&client.shared.clock);
+    let clock = Arc::clone(&client.state.clock);
     let on_silence = |error| client.renewer.record_failure(client.now(), &batch, error);
     let renewing = client.renew_once(&batch.renewals, batch.patience, batch.timeout, on_silence);
     let outcomes = tokio::select! {

@@ -263,10 +263,10 @@ impl Resume {
         attempts: &mut Attempts,
         request: &mut AcquireRequest,
     ) -> Result<v1::ResumeResponse, Error> {
-        let shared = &self.client.shared;
+        let state = &self.client.state;
         let mut old_nodes = Vec::new();
         loop {
-            let call = shared.call::<ResumeTicket>(attempts, |now| {
+            let call = state.call::<ResumeTicket>(attempts, |now| {
                 request.count_send(now);
                 let acquire = request.to_message();
                 v1::ResumeRequest {
@@ -289,10 +289,7 @@ impl Resume {
             let Some(Cause::Unsupported { address, .. }) = error.last_cause().cloned() else {
                 return Err(error);
             };
-            let untried = shared
-                .view()
-                .router
-                .next(&attempts.tried, self.client.now());
+            let untried = state.view().router.next(&attempts.tried, self.client.now());
             let has_timed_out = *error.kind() != ErrorKind::BadAnswer;
             if attempts.outcome_unknown && !has_timed_out {
                 continue;
@@ -315,7 +312,7 @@ impl Resume {
         else {
             return false;
         };
-        field == "issuer" && self.client.shared.view().router.distrust(address)
+        field == "issuer" && self.client.state.view().router.distrust(address)
     }
 }
 

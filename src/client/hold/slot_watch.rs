@@ -12,13 +12,13 @@ use tonic::{Response, Status};
 use crate::api::watch::{Change, EventBatch, PROGRESS_INTERVAL, SILENCE_TIMEOUT, event_batch};
 use crate::base::clock::BootInstant;
 use crate::base::cursor::Cursor;
-use crate::call::state::Shared;
+use crate::call::state::ClientState;
 
 type Messages = BoxStream<'static, Result<v1::WatchResponse, Status>>;
 
 /// Dropping it ends the stream.
 pub(super) struct SlotWatch<'a> {
-    shared: &'a Shared,
+    state: &'a ClientState,
     /// `None` after a failure, or if the client has too many watches.
     open: Option<(Messages, SemaphorePermit<'a>)>,
     last_message: Option<BootInstant>,
@@ -26,7 +26,7 @@ pub(super) struct SlotWatch<'a> {
 
 impl<'a> SlotWatch<'a> {
     /// The first read sends the request. It goes to the leader if that is known, because followers report later.
-    pub(super) fn new(shared: &'a Shared, prefix: String, after: Cursor) -> Self {
+    pub(super) fn new(state: &'a ClientState, prefix: String, after: Cursor) -> Self {
         let request = v1::WatchRequest {
             what: Some(What::Prefix(prefix)),
             after: Some(v1::Cursor {
@@ -36,22 +36,22 @@ impl<'a> SlotWatch<'a> {
             renewals: false,
             progress_ms: u32::try_from(PROGRESS_INTERVAL.as_millis()).unwrap_or(0),
         };
-        let address = shared.view().router.next(&[], shared.clock.now());
+        let address = state.view().router.next(&[], state.clock.now());
         let messages = address.map(|address| {
-            let mut node = IssuerClient::new(shared.connections.channel(&address));
+            let mut node = IssuerClient::new(state.connections.channel(&address));
             let call = async move { node.watch(request).await.map(Response::into_inner) };
             stream::once(call).try_flatten().boxed()
         });
         Self {
-            shared,
-            open: messages.zip(shared.slot_watches.try_acquire().ok()),
+            state,
+            open: messages.zip(state.slot_watches.try_acquire().ok()),
             last_message: None,
         }
     }
 
     /// Returns whether the watch has answered, and has neither failed nor become silent since.
     pub(super) fn is_working(&self) -> bool {
-        let is_recent = |at| self.shared.clock.now().since(at) < SILENCE_TIMEOUT;
+        let is_recent = |at| self.state.clock.now().since(at) < SILENCE_TIMEOUT;
         self.last_message.is_some_and(is_recent)
     }
 
@@ -73,7 +73,7 @@ impl<'a> SlotWatch<'a> {
             (self.open, self.last_message) = (None, None);
             return None;
         };
-        self.last_message = Some(self.shared.clock.now());
+        self.last_message = Some(self.state.clock.now());
         Some(batch)
     }
 }

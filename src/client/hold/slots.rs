@@ -231,7 +231,7 @@ impl SlotSearch {
         if self.request.hold.wait.is_zero() {
             return self.try_without_wait().await;
         }
-        let callers = &self.client().shared.slot_callers;
+        let callers = &self.client().state.slot_callers;
         let mut caller = callers.enter(&self.request.hold.resource);
         if let Some(slot) = self.try_on_arrival(&caller).await? {
             return Ok(slot);
@@ -291,7 +291,7 @@ impl SlotSearch {
             }
             let index = match lost {
                 0 => 0,
-                _ => self.client().shared.rng.below(spare.len()),
+                _ => self.client().state.rng.below(spare.len()),
             };
             if let Some(slot) = self.try_slots(&spare[index..=index]).await? {
                 return Ok(Some(slot));
@@ -352,7 +352,7 @@ impl SlotSearch {
 
     /// Looks for a free slot until the wait ends, at least once.
     async fn poll_as_first(&self) -> Result<HeldLock, HoldError> {
-        let (shared, mut watch) = (&self.client().shared, None);
+        let (state, mut watch) = (&self.client().state, None);
         loop {
             let listed_at = self.client().now();
             let occupancy = self.list().await?;
@@ -363,7 +363,7 @@ impl SlotSearch {
                 return Err(self.left(LeftHow::WaitedOut));
             }
             let cursor = occupancy.cursor;
-            let watch = watch.get_or_insert_with(|| SlotWatch::new(shared, self.prefix(), cursor));
+            let watch = watch.get_or_insert_with(|| SlotWatch::new(state, self.prefix(), cursor));
             let freed = self.wait_for_freed(watch, cursor, listed_at).await;
             if let Some(slot) = self.try_slots(freed.as_slice()).await? {
                 return Ok(slot);
@@ -378,7 +378,7 @@ impl SlotSearch {
         listed: Cursor,
         listed_at: BootInstant,
     ) -> Option<u32> {
-        let (clock, prefix) = (&self.client().shared.clock, self.prefix());
+        let (clock, prefix) = (&self.client().state.clock, self.prefix());
         let number =
             |name: &ResourceName| slot_number(name.as_str().strip_prefix(&prefix)?, SLOTS_MAX);
         loop {
@@ -446,7 +446,7 @@ impl SlotSearch {
                 Some(handler) => handler(&excess.resource),
                 None => {
                     let (resource, slots) = (excess.resource.clone(), self.request.slots);
-                    self.client().shared.log.write(move || {
+                    self.client().state.log.write(move || {
                         warn!(
                             resource = resource.as_str(),
                             slots,

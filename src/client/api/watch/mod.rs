@@ -69,7 +69,7 @@ impl Client {
     #[must_use]
     pub fn watch(&self, options: WatchOptions) -> Watch {
         let cursor = options.after;
-        let watcher = Watcher::new(self.shared.clone(), options);
+        let watcher = Watcher::new(self.state.clone(), options);
         Watch {
             state: WatchState::Idle(Box::new(watcher)),
             cursor,

@@ -16,7 +16,7 @@ use crate::base::cursor::Cursor;
 use crate::base::error::{Cause, Error, ErrorKind, NextStep};
 use crate::call::attempts::{AttemptError, Attempts};
 use crate::call::members::{MEMBERS_INTERVAL, MEMBERS_INTERVAL_MIN};
-use crate::call::state::Shared;
+use crate::call::state::ClientState;
 use crate::transport::method::RetryPolicy;
 
 /// How often a node reports progress while there are no events.
@@ -30,7 +30,7 @@ pub(crate) const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 const SHORT_LIVED: Duration = Duration::from_secs(1);
 
 pub(super) struct Watcher {
-    shared: Arc<Shared>,
+    state: Arc<ClientState>,
     target: WatchTarget,
     renewals: bool,
     /// The position up to which all events were returned. `None` starts the watch now.
@@ -56,10 +56,10 @@ struct OpenStream {
 }
 
 impl Watcher {
-    pub(super) fn new(shared: Arc<Shared>, options: WatchOptions) -> Self {
-        let attempts = new_attempts(&shared);
+    pub(super) fn new(state: Arc<ClientState>, options: WatchOptions) -> Self {
+        let attempts = new_attempts(&state);
         Self {
-            shared,
+            state,
             target: options.target,
             renewals: options.renewals,
             cursor: options.after,
@@ -77,7 +77,7 @@ impl Watcher {
         if self.has_failed {
             // Some errors come at once, such as that of a node with too many watches.
             tokio::time::sleep(backoff::RETRY_DELAY + self.count_failure()).await;
-            self.attempts = new_attempts(&self.shared);
+            self.attempts = new_attempts(&self.state);
         }
         let result = self.next_batch().await;
         self.has_failed = result.is_err();
@@ -87,13 +87,13 @@ impl Watcher {
     /// Makes an error final if most nodes still refuse TLS connections at the end of the timeout.
     fn end_if_refused(&self, error: Error) -> Error {
         let refusal = {
-            let router = &self.shared.view().router;
+            let router = &self.state.view().router;
             self.attempts
                 .tls_refusal(router.configured(), router.members())
         };
         match refusal {
             Some(cause) if *error.kind() == ErrorKind::Unavailable => {
-                let error = self.shared.error(&self.attempts, ErrorKind::BadAnswer);
+                let error = self.state.error(&self.attempts, ErrorKind::BadAnswer);
                 error.with_cause(Some(cause), None)
             }
             _ => error,
@@ -103,7 +103,7 @@ impl Watcher {
     /// Counts a failure, and returns the delay that it adds to the usual one.
     fn count_failure(&mut self) -> Duration {
         self.failures = self.failures.saturating_add(1);
-        backoff::outage_delay(self.failures, self.shared.rng.fraction())
+        backoff::outage_delay(self.failures, self.state.rng.fraction())
     }
 
     async fn next_batch(&mut self) -> Result<EventBatch, Error> {
@@ -114,7 +114,7 @@ impl Watcher {
                     let open = self.open_stream().await?;
                     (
                         open,
-                        self.shared.options.attempt_timeout.min(SILENCE_TIMEOUT),
+                        self.state.options.attempt_timeout.min(SILENCE_TIMEOUT),
                     )
                 }
             };
@@ -131,16 +131,16 @@ impl Watcher {
         limit: Duration,
     ) -> Result<Option<EventBatch>, Error> {
         let message = timeout(limit, open.stream.message()).await;
-        let now = self.shared.clock.now();
+        let now = self.state.clock.now();
         let error = match message {
             Ok(Ok(Some(message))) => {
                 let header = message.header.as_ref();
                 match self
-                    .shared
+                    .state
                     .check_header(header, &open.address, open.since, now)
                 {
                     Ok(()) => {
-                        self.shared.refresh_members(MEMBERS_INTERVAL, now);
+                        self.state.refresh_members(MEMBERS_INTERVAL, now);
                         let batch = self.accept(message)?;
                         self.open = Some(open);
                         return Ok(batch);
@@ -150,11 +150,11 @@ impl Watcher {
             }
             Ok(Ok(None)) => stream_ended(&open.address),
             Ok(Err(status)) => {
-                self.shared
+                self.state
                     .status_error(&status, &open.address, open.sent, now)
                     .await
             }
-            Err(_) => self.shared.timed_out(&open.address, limit, open.since, now),
+            Err(_) => self.state.timed_out(&open.address, limit, open.since, now),
         };
         self.delay_after_short_stream(open.since, now).await;
         self.record_failure(open.address, error)?;
@@ -168,7 +168,7 @@ impl Watcher {
             (self.short_lived, self.failures) = (0, 0);
             return;
         }
-        let fraction = self.shared.rng.fraction();
+        let fraction = self.state.rng.fraction();
         let delay = backoff::delay(BackoffReason::NoLeader, self.short_lived, fraction);
         self.short_lived += 1;
         tokio::time::sleep(delay + self.count_failure()).await;
@@ -178,7 +178,7 @@ impl Watcher {
     fn accept(&mut self, message: WatchResponse) -> Result<Option<EventBatch>, Error> {
         let batch = match convert::event_batch(message) {
             Ok(batch) => batch,
-            Err(error) => return Err(self.shared.bad_answer(&self.attempts, error.0)),
+            Err(error) => return Err(self.state.bad_answer(&self.attempts, error.0)),
         };
         let before = self.cursor;
         if let Some(before) = before {
@@ -189,10 +189,10 @@ impl Watcher {
             if is_repeated || batch.cursor.cluster != before.cluster {
                 let received = batch.cursor;
                 let detail = format!("the watch was at {before}, but the node sent {received}");
-                return Err(self.shared.bad_answer(&self.attempts, detail));
+                return Err(self.state.bad_answer(&self.attempts, detail));
             }
         }
-        self.attempts = new_attempts(&self.shared);
+        self.attempts = new_attempts(&self.state);
         self.cursor = Some(batch.cursor);
         let is_new = !self.has_started || !batch.events.is_empty() || before != self.cursor;
         self.has_started = true;
@@ -201,10 +201,10 @@ impl Watcher {
 
     fn record_failure(&mut self, address: Address, error: AttemptError) -> Result<(), Error> {
         match self.attempts.record_failure(address, error) {
-            Some(kind) => Err(self.shared.error(&self.attempts, kind)),
+            Some(kind) => Err(self.state.error(&self.attempts, kind)),
             None => {
-                let now = self.shared.clock.now();
-                self.shared.refresh_members(MEMBERS_INTERVAL_MIN, now);
+                let now = self.state.clock.now();
+                self.state.refresh_members(MEMBERS_INTERVAL_MIN, now);
                 Ok(())
             }
         }
@@ -212,31 +212,27 @@ impl Watcher {
 
     /// Opens a stream at a node that can continue from the cursor.
     async fn open_stream(&mut self) -> Result<OpenStream, Error> {
-        self.shared.verify(&mut self.attempts).await?;
+        self.state.verify(&mut self.attempts).await?;
         loop {
-            let now = self.shared.clock.now();
+            let now = self.state.clock.now();
             let limit = self
                 .attempts
-                .next_timeout(self.shared.options.attempt_timeout, now);
+                .next_timeout(self.state.options.attempt_timeout, now);
             if limit.is_zero() {
-                return Err(self.shared.timeout_error(&self.attempts));
+                return Err(self.state.timeout_error(&self.attempts));
             }
             // All nodes send the same events, so the watch avoids the leader.
-            let next = self
-                .shared
-                .view()
-                .router
-                .next_any(&self.attempts.tried, now);
+            let next = self.state.view().router.next_any(&self.attempts.tried, now);
             let Some(address) = next else {
                 let delay = self.count_failure().min(self.attempts.remaining(now));
                 tokio::time::sleep(delay).await;
-                self.shared.back_off(&mut self.attempts).await?;
+                self.state.back_off(&mut self.attempts).await?;
                 continue;
             };
             self.attempts.count += 1;
             match self.open_at(&address, limit).await {
                 Ok(stream) => {
-                    let since = self.shared.clock.now();
+                    let since = self.state.clock.now();
                     return Ok(OpenStream {
                         address,
                         sent: now,
@@ -255,15 +251,15 @@ impl Watcher {
         address: &Address,
         limit: Duration,
     ) -> Result<Streaming<WatchResponse>, AttemptError> {
-        let channel = self.shared.connections.watch_channel(address);
+        let channel = self.state.connections.watch_channel(address);
         let mut client = IssuerClient::new(channel);
-        let sent = self.shared.clock.now();
+        let sent = self.state.clock.now();
         let answer = timeout(limit, client.watch(self.request())).await;
-        let now = self.shared.clock.now();
+        let now = self.state.clock.now();
         match answer {
             Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(self.shared.status_error(&status, address, sent, now).await),
-            Err(_) => Err(self.shared.timed_out(address, limit, sent, now)),
+            Ok(Err(status)) => Err(self.state.status_error(&status, address, sent, now).await),
+            Err(_) => Err(self.state.timed_out(address, limit, sent, now)),
         }
     }
 
@@ -283,8 +279,8 @@ impl Watcher {
     }
 }
 
-fn new_attempts(shared: &Shared) -> Attempts {
-    let (now, timeout) = (shared.clock.now(), shared.options.timeout);
+fn new_attempts(state: &ClientState) -> Attempts {
+    let (now, timeout) = (state.clock.now(), state.options.timeout);
     Attempts::new("watch", RetryPolicy::ReadOnly, now, timeout)
 }
 

@@ -97,7 +97,7 @@ impl SideRequest {
             [] => (0..SLOTS).collect(),
             _ => free.to_vec(),
         };
-        let index = self.client().shared.rng.below(slots.len());
+        let index = self.client().state.rng.below(slots.len());
         self.names.slot(slots[index])
     }
 

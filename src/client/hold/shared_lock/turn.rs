@@ -56,7 +56,7 @@ async fn follow(
     earlier: &mut Vec<LiveGrant>,
     cursor: Cursor,
 ) -> Result<bool, Error> {
-    let mut watch = SlotWatch::new(&request.client().shared, request.names.prefix(), cursor);
+    let mut watch = SlotWatch::new(&request.client().state, request.names.prefix(), cursor);
     let (mut backoff, mut relies_on_read) = (PAUSE_MIN, false);
     let mut poll = Box::pin(read_after(request, lock, backoff));
     while !earlier.is_empty() && request.may_wait() {
@@ -116,7 +116,7 @@ async fn read_after(
     lock: &HeldLock,
     pause: Duration,
 ) -> Result<(Vec<LiveGrant>, Cursor), Error> {
-    let jitter = request.client().shared.rng.fraction() / 2.0;
+    let jitter = request.client().state.rng.fraction() / 2.0;
     tokio::time::sleep(pause.mul_f64(1.0 - jitter)).await;
     // A deposed leader would repeat its last state for `after_token`, and the caller would wait in vain.
     read_earlier(request, lock, None).await
@@ -130,7 +130,7 @@ async fn read_earlier(
 ) -> Result<(Vec<LiveGrant>, Cursor), Error> {
     let (mut grants, cursor) = request.read(request.other_side(), after_token).await?;
     // A cluster that has replaced the grant's own knows no earlier grants. The renewer may not have noticed it yet.
-    let lowest_token = *request.client().shared.lowest_token.borrow();
+    let lowest_token = *request.client().state.lowest_token.borrow();
     if lock.token().value().get() < lowest_token {
         lock.lease.mark_lost(LossReason::Unknown);
     }

@@ -8,11 +8,11 @@ use crate::hold::Hold;
 
 /// Only the exclusive side can have a minimum hold.
 pub(super) fn warn_of_mistakes(hold: &Hold) {
-    let shared = &hold.client.shared;
-    let given = &shared.shared_lock_warnings;
+    let state = &hold.client.state;
+    let given = &state.shared_lock_warnings;
     if hold.at_least.is_some() && !given.minimum_hold.swap(true, Ordering::Relaxed) {
         let name = hold.resource.clone();
-        shared.log.write(move || {
+        state.log.write(move || {
             warn!(
                 resource = name.as_str(),
                 "the exclusive hold has a minimum hold, which blocks all shared holders for that time, even if this \
@@ -23,7 +23,7 @@ pub(super) fn warn_of_mistakes(hold: &Hold) {
     }
     if hold.resource.as_str().ends_with('/') && !given.final_slash.swap(true, Ordering::Relaxed) {
         let name = hold.resource.clone();
-        shared.log.write(move || {
+        state.log.write(move || {
             warn!(
                 resource = name.as_str(),
                 "the name of the shared lock ends with a slash, so it is a different lock from the one without it: \
