@@ -69,6 +69,7 @@
 //! changed files within 20 s, and keeps its leases. The feature `tls` is on by default; a program that turns it
 //! off builds neither rustls nor ring.
 
+// `ARCHITECTURE.md` has a map of these layers, and follows one hold through them.
 mod api;
 mod base;
 mod call;
