@@ -19,6 +19,9 @@ const RECHECK_AFTER: Duration = Duration::from_secs(1);
 impl ClientState {
     /// Returns whether there is a conflict that may have ended.
     pub(crate) fn has_old_conflict(&self) -> bool {
+        if self.options.cluster.is_none() {
+            return false;
+        }
         let seen_at = self.view().conflict_seen_at;
         seen_at.is_some_and(|at| self.clock.now().since(at) >= RECHECK_AFTER)
     }
@@ -46,7 +49,9 @@ impl ClientState {
 
     /// Returns whether `endpoint` has been silent since it answered for another cluster, which would obey new work.
     pub(crate) fn must_confirm(&self, endpoint: &Address, attempts: &Attempts) -> bool {
-        self.view().foreign.contains(endpoint) && !self.continues_in_conflict(attempts)
+        self.options.cluster.is_some()
+            && self.view().foreign.contains(endpoint)
+            && !self.continues_in_conflict(attempts)
     }
 
     /// Asks such an endpoint for its cluster. A failure counts as that of an attempt without an effect.
