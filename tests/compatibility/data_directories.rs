@@ -1,5 +1,7 @@
 //! The data directories of every release open whole.
 
+use std::{path::PathBuf, thread};
+
 use fencepost_issuer::Machine;
 use fencepost_server::{
     config::{Config, Sources},
@@ -7,6 +9,7 @@ use fencepost_server::{
 };
 use fencepost_testing::waiting::{TIMEOUT, block_until, eventually};
 use serde_json::{Value, json};
+use tokio::runtime::Runtime;
 
 use crate::{
     recorded,
@@ -14,26 +17,39 @@ use crate::{
 };
 
 /// With a correct clock, the tokens of a new leader would increase even if the stored floor were lost.
-#[tokio::test]
+#[test]
 #[cfg_attr(
     not(debug_assertions),
     ignore = "only debug builds can shift their clock"
 )]
-async fn a_killed_cluster_continues_even_with_clocks_in_the_past() {
-    for archive in recorded("killed.tar.gz") {
-        assert_continues(&shift_clocks(RecordedCluster::unpack(&archive).await, -20));
-    }
+fn a_killed_cluster_continues_even_with_clocks_in_the_past() {
+    assert_all_continue("killed.tar.gz", -20);
 }
 
-#[tokio::test]
+#[test]
 #[cfg_attr(
     not(debug_assertions),
     ignore = "only debug builds can shift their clock"
 )]
-async fn a_stopped_cluster_continues_after_twenty_years() {
-    for archive in recorded("stopped.tar.gz") {
-        assert_continues(&shift_clocks(RecordedCluster::unpack(&archive).await, 20));
-    }
+fn a_stopped_cluster_continues_after_twenty_years() {
+    assert_all_continue("stopped.tar.gz", 20);
+}
+
+/// A cluster mostly waits for its elections, so two run at a time.
+fn assert_all_continue(name: &str, years: i32) {
+    let runtime = Runtime::new().unwrap();
+    let continue_each = |archives: &[PathBuf]| {
+        for archive in archives {
+            let cluster = runtime.block_on(RecordedCluster::unpack(archive));
+            assert_continues(&shift_clocks(cluster, years));
+        }
+    };
+    let archives = recorded(name);
+    let (first, second) = archives.split_at(archives.len() / 2);
+    thread::scope(|scope| {
+        scope.spawn(|| continue_each(first));
+        continue_each(second);
+    });
 }
 
 fn shift_clocks(mut cluster: RecordedCluster, years: i32) -> RecordedCluster {

@@ -20,6 +20,7 @@ mod network;
 mod node;
 mod observer;
 mod process;
+mod proposer;
 mod random;
 mod run;
 mod scenario;

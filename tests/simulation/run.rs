@@ -13,6 +13,7 @@ use std::{
 };
 
 use fencepost_testing::{history::recorder::Recorder, rng::Rng};
+use futures_util::future::BoxFuture;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::{
@@ -30,10 +31,13 @@ const STEP_CPU_TIME_MAX: Duration = Duration::from_secs(10);
 /// A task that blocks needs no CPU time. The limit is generous, because neither does a process on a busy machine.
 const STEP_SECONDS_MAX: u32 = 300;
 
-pub(crate) struct Run<F> {
+/// Boxed, so that the code that runs a seed is compiled once, and not for each case.
+pub(crate) type StartScript = Box<dyn Fn(Script) -> BoxFuture<'static, ()> + Send>;
+
+pub(crate) struct Run {
     pub(crate) seed: u64,
     pub(crate) scenario: Scenario,
-    pub(crate) script: fn(Script) -> F,
+    pub(crate) script: StartScript,
     /// Where to write the operations, the calls and the audit logs.
     pub(crate) files: Option<PathBuf>,
 }
@@ -56,7 +60,7 @@ impl Report {
 }
 
 /// It must be the first use of tokio in its process, because tokio's random numbers depend on a global counter.
-pub(crate) fn run<F: Future<Output = ()> + Send + 'static>(run: Run<F>) -> Report {
+pub(crate) fn run(run: Run) -> Report {
     let steps = Arc::new(AtomicU64::new(0));
     let ((sender, report), counted) = (mpsc::channel(), Arc::clone(&steps));
     let thread = thread::Builder::new().stack_size(16 << 20);
@@ -85,7 +89,7 @@ fn cpu_time() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap()
 }
 
-fn simulate<F: Future<Output = ()> + Send + 'static>(run: Run<F>, steps: &AtomicU64) -> Report {
+fn simulate(run: Run, steps: &AtomicU64) -> Report {
     let rng = Rng::new(run.seed);
     system::take_over(rng.fork(1));
     println!("{:?}", run.scenario);

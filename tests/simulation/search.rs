@@ -12,7 +12,7 @@ use std::{
 
 use crate::{
     log,
-    run::{self, Report, Run},
+    run::{self, Report, Run, StartScript},
     scenario::Scenario,
     script::Script,
     summary::Summary,
@@ -43,6 +43,10 @@ impl Test<'_> {
         seeds: Range<u64>,
         script: fn(Script) -> F,
     ) -> Summary {
+        self.check_boxed(seeds, Box::new(move |input| Box::pin(script(input))))
+    }
+
+    fn check_boxed(&self, seeds: Range<u64>, script: StartScript) -> Summary {
         if let Ok(seed) = env::var(CHILD_SEED) {
             let seed = seed.parse().unwrap();
             let report = run::run(Run {

@@ -51,6 +51,9 @@ mod methods;
 mod routing;
 mod transport;
 
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub use methods::acquire_in_term;
 pub(crate) use methods::cluster::Conditions;
 #[cfg(test)]
 pub(crate) use transport::HTTP2;

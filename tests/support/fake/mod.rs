@@ -142,6 +142,11 @@ impl FakeNode {
         listener: TcpListener,
         script: impl Fn(&'static str, usize) -> Action + Send + Sync + 'static,
     ) -> Self {
+        Self::serve(listener, Box::new(script))
+    }
+
+    /// Not generic, so that a test binary has one copy of the server, and not one for each script.
+    fn serve(listener: TcpListener, script: Script) -> Self {
         let address = listener.local_addr().unwrap().to_string();
         let behavior = NodeBehavior {
             cluster: 1,
@@ -161,7 +166,7 @@ impl FakeNode {
             warnings: Vec::new(),
             lease_ms: 30_000,
             lacks_pipeline: false,
-            script: Box::new(script),
+            script,
         };
         let node = NodeService(Arc::new(Mutex::new(NodeState {
             behavior,

@@ -48,6 +48,8 @@ use request_ids::RequestIdGenerator;
 use tickets::PendingResumes;
 
 pub(super) use method::{Declared, Execution, Method};
+#[cfg(feature = "simulation")]
+pub use propose::acquire_in_term;
 
 /// What the methods work with.
 pub(super) struct Backend {

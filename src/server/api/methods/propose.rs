@@ -215,71 +215,24 @@ pub(super) fn outcome_mismatch(outcome: &Outcome) -> CallError {
     ))
 }
 
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use fencepost_proto::v1;
-    use fencepost_testing::{
-        ports, scratch,
-        waiting::{TIMEOUT, wait_until},
-    };
-
-    use super::*;
-    use crate::{
-        api::base::validate,
-        config::{Config, Sources},
-        node::{Listeners, Node},
-    };
-
-    async fn start_single_node(dir: &Path) -> Node {
-        let address = || format!("127.0.0.1:{}", ports::free());
-        let peer = address();
-        let sources = Sources::from_flags([
-            ("node-id", "1".to_owned()),
-            ("data-dir", dir.join("node").display().to_string()),
-            ("peers", format!("1={peer}")),
-            ("peer-listen", peer),
-            ("listen", address()),
-            ("http-listen", address()),
-            ("free-space-floor", "0".to_owned()),
-        ]);
-        let config = Config::from_sources(&sources).unwrap();
-        let listeners = Listeners::bind(&config).await.unwrap();
-        let node = Node::start(&config, listeners).await.unwrap();
-        wait_until("the node is ready", || node.check_ready().is_ok()).await;
-        node
-    }
-
-    #[tokio::test]
-    async fn a_command_is_proposed_only_in_the_given_term() {
-        let dir = scratch::in_memory();
-        let node = start_single_node(dir.path()).await;
-        let request = v1::AcquireRequest {
-            resource: "job".to_owned(),
-            holder: "worker".to_owned(),
-            ttl_ms: 60_000,
-            request_id: vec![1_u8; 16].into(),
-            ..v1::AcquireRequest::default()
-        };
-        let command = Command::Acquire(validate::acquire(&request).unwrap());
-        let proposer = Proposer::new(node.raft().clone(), Arc::new(Metrics::new("test", 1)));
-        let term = node.raft().status().leadership.term;
-        let deadline = clock::now() + TIMEOUT;
-
-        let applied = proposer
-            .propose_in_term(command.clone(), term, (), deadline)
-            .await;
-        assert_eq!(applied.unwrap().at.term, term);
-        let refused = proposer
-            .propose_in_term(command, term - 1, (), deadline)
-            .await;
-        assert!(
-            matches!(refused, Err(CallError::NotLeader(_))),
-            "{refused:?}"
-        );
-
-        drop(proposer);
-        node.close().await;
+/// Proposes an acquire in `term`, and returns `None` if the node does not lead in that term. This is for
+/// `tests/simulation/proposer.rs`, because a unit test that starts a node would compile the whole server a second time.
+///
+/// # Panics
+///
+/// After any other failure.
+#[cfg(feature = "simulation")]
+pub async fn acquire_in_term(
+    raft: RaftNode,
+    request: &fencepost_proto::v1::AcquireRequest,
+    term: u64,
+    deadline: Instant,
+) -> Option<AppliedCommand> {
+    let acquire = crate::api::base::validate::acquire(request).expect("a valid request");
+    let proposer = Proposer::new(raft, Arc::new(Metrics::new("test", 1)));
+    let proposal = proposer.propose_in_term(Command::Acquire(acquire), term, (), deadline);
+    match proposal.await {
+        Err(CallError::NotLeader(_)) => None,
+        result => Some(result.expect("no other failure")),
     }
 }
