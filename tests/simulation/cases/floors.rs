@@ -112,6 +112,7 @@ fn the_first_tokens_of_a_leader_are_above_the_fastest_clock_that_agrees() {
 
 /// Machines that return from snapshots with memory see nothing else: the term continues, and then their clocks are corrected.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn tokens_follow_a_jump_of_all_clocks_within_the_term() {
     check(quiet, |mut script| async move {
         let hosts = script.start().await;
@@ -169,6 +170,7 @@ fn tokens_follow_a_jump_of_the_leader_only_when_a_follower_confirms_it() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_glitch_of_the_followers_leaves_the_tokens_at_the_clock() {
     check(quiet, |mut script| async move {
         let [leader, one, other] = script.start().await;
@@ -183,6 +185,7 @@ fn a_glitch_of_the_followers_leaves_the_tokens_at_the_clock() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn clocks_in_the_next_era_move_no_tokens_and_stop_no_grants() {
     check(quiet, |mut script| async move {
         let hosts @ [old, new, _] = script.start().await;
@@ -237,6 +240,7 @@ fn a_new_cluster_in_the_next_era_grants_only_when_its_clocks_are_corrected() {
 
 /// `raise-floor` compares its number only with the clock, so a new cluster would accept it too.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn several_jumps_leave_the_tokens_within_the_reach_of_raise_floor() {
     check(quiet, |mut script| async move {
         let hosts = script.start().await;
@@ -276,11 +280,13 @@ async fn jump_one_clock_at_a_time(script: Script) {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn one_jumping_clock_of_three_writes_nothing() {
     check(quiet, jump_one_clock_at_a_time);
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn one_jumping_clock_of_five_writes_nothing() {
     check(
         |seed| Scenario {

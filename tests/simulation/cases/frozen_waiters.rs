@@ -101,6 +101,7 @@ impl Queue {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn the_waiters_of_a_paused_process_delay_the_next_by_six_seconds() {
     check(two_processes, |script| async move {
         let mut queue = Queue::new(script).await;
@@ -116,6 +117,7 @@ fn the_waiters_of_a_paused_process_delay_the_next_by_six_seconds() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn the_waiters_of_many_processes_on_a_lost_machine_delay_the_next_by_eight_seconds() {
     check(two_processes, |script| async move {
         let mut queue = Queue::new(script).await;
@@ -127,6 +129,7 @@ fn the_waiters_of_many_processes_on_a_lost_machine_delay_the_next_by_eight_secon
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn long_runs_of_waiters_from_several_processes_delay_the_next_by_twelve_seconds() {
     check(two_processes, |script| async move {
         let mut queue = Queue::new(script).await;
@@ -161,6 +164,7 @@ fn a_recalled_waiter_that_is_paused_for_three_seconds_keeps_its_position() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_live_waiter_with_the_same_name_repeats_its_request_only_once() {
     check(two_processes, |script| async move {
         let mut queue = Queue::new(script).await;

@@ -215,6 +215,7 @@ fn an_invalid_snapshot_is_refused() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_snapshot_whose_sender_stalls_is_given_up() {
     check(patient, |mut script| async move {
         let [host, follower, _] = script.start().await;

@@ -47,6 +47,7 @@ async fn block_a_move(script: &mut Script) -> (Host, Host, Imposed) {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_confirmation_completes_a_move_without_the_lost_voter() {
     check(with_new_machine, |mut script| async move {
         let (leader, moved, lost) = block_a_move(&mut script).await;
@@ -65,6 +66,7 @@ fn a_confirmation_completes_a_move_without_the_lost_voter() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_confirmation_needs_the_member_at_its_new_address() {
     check(with_new_machine, |mut script| async move {
         let (leader, moved, lost) = block_a_move(&mut script).await;
@@ -85,6 +87,7 @@ fn a_confirmation_needs_the_member_at_its_new_address() {
 
 /// The other three would be a quorum.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_move_waits_for_all_other_voters_and_updates_both_addresses() {
     let scenario = |seed| Scenario {
         nodes: 5,

@@ -213,6 +213,7 @@ fn a_node_that_accepts_no_new_connections_does_not_take_over() {
 
 /// A follower needs to send only small packets.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn the_only_node_whose_large_packets_arrive_takes_over() {
     check(quiet, |mut script| async move {
         let leader = script.settle().await;
@@ -246,6 +247,7 @@ fn with_a_wrong_mtu_everywhere_all_nodes_name_the_cause_once_nothing_commits() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_leader_without_a_successor_is_ready_as_long_as_clients_can_call_it() {
     check(quiet, |mut script| async move {
         let leader = script.settle().await;
@@ -260,6 +262,7 @@ fn a_leader_without_a_successor_is_ready_as_long_as_clients_can_call_it() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_leader_with_clients_stays_ready_if_its_only_follower_cannot_call_it() {
     check(quiet, |mut script| async move {
         let leader = script.settle().await;
@@ -273,6 +276,7 @@ fn a_leader_with_clients_stays_ready_if_its_only_follower_cannot_call_it() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn slow_disks_everywhere_and_one_firewall_do_not_move_the_leadership() {
     check(quiet, |mut script| async move {
         let (leader, term) = (script.settle().await, script.last_term());

@@ -64,6 +64,7 @@ fn a_deposed_leader_does_not_know_the_outcome_of_the_entries_that_it_discards() 
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_deposed_leader_does_not_know_the_outcome_of_an_entry_that_returns_in_a_snapshot() {
     let scenario = |seed| Scenario {
         snapshot_entries: 8,

@@ -36,6 +36,7 @@ async fn assert_unready(script: &Script, host: Host, cause: &str) {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn an_idle_follower_that_cannot_call_the_leader_is_not_ready() {
     check(quiet, |mut script| async move {
         let [leader, follower, other] = script.start().await;
@@ -51,6 +52,7 @@ fn an_idle_follower_that_cannot_call_the_leader_is_not_ready() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_follower_whose_leader_has_no_majority_is_not_ready() {
     let five_nodes = |seed| Scenario {
         nodes: 5,
@@ -73,6 +75,7 @@ fn a_follower_whose_leader_has_no_majority_is_not_ready() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn nodes_stay_ready_through_transfers_with_slow_disks() {
     check(quiet, |mut script| async move {
         let hosts @ [leader, one, other] = script.start().await;
@@ -92,6 +95,7 @@ fn nodes_stay_ready_through_transfers_with_slow_disks() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn nodes_with_syncs_of_a_second_stay_ready_even_if_the_leader_dies() {
     check(quiet, |mut script| async move {
         let hosts @ [leader, followers @ ..] = script.start().await;

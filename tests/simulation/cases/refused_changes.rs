@@ -82,6 +82,7 @@ fn only_a_blank_node_that_waits_for_this_cluster_is_added_and_only_once() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn only_a_live_node_that_has_caught_up_gets_a_vote_or_the_leadership() {
     let scenario = |seed| Scenario {
         snapshot_entries: 50_000,

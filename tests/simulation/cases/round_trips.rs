@@ -49,6 +49,7 @@ async fn hand_over(client: &Client, lock: u32, ttl: Ttl) -> f64 {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn eight_hot_locks_pass_on_in_one_commit_or_with_a_claim_in_two() {
     check(instant, |mut script| async move {
         let [_, followers @ ..] = script.start().await;
@@ -65,6 +66,7 @@ fn eight_hot_locks_pass_on_in_one_commit_or_with_a_claim_in_two() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_free_shared_lock_takes_one_commit_on_either_side() {
     check(instant, |mut script| async move {
         let [_, followers @ ..] = script.start().await;

@@ -50,6 +50,7 @@ fn a_fast_and_a_slow_node_elect_a_leader() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn slow_followers_cause_no_election_and_can_take_over() {
     check(quiet, |mut script| async move {
         let [leader, one, other] = script.start().await;

@@ -15,6 +15,7 @@ use crate::{
 /// The old leader has entries that are committed without its knowledge, and after them many that never will be. If
 /// it removed both kinds before it has saved the snapshot, it would retire its directory.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_snapshot_that_conflicts_with_the_log_removes_no_acknowledged_entry() {
     let scenario = |seed| Scenario {
         snapshot_entries: 40,
@@ -60,6 +61,7 @@ fn a_snapshot_that_conflicts_with_the_log_removes_no_acknowledged_entry() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_node_learns_the_members_from_a_snapshot_and_keeps_them() {
     let scenario = |seed| Scenario {
         snapshot_entries: 8,

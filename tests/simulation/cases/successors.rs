@@ -121,6 +121,7 @@ fn a_node_that_avoids_leading_never_takes_over_without_need() {
 
 /// The far node learns of the exit later, and refuses the first pre-vote.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn the_near_node_follows_a_killed_leader_before_any_timeout() {
     check(quiet, |mut script| async move {
         let [leader, near, far] = script.start().await;
@@ -158,6 +159,7 @@ fn a_node_that_avoids_leading_leads_if_it_must_and_then_hands_over() {
 
 /// The other node forgets at each restart that it gave way.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_node_that_avoids_leading_pauses_longer_after_each_hand_over() {
     check(with_node_1_avoiding, |mut script| async move {
         script.start().await;
@@ -178,6 +180,7 @@ fn a_node_that_avoids_leading_pauses_longer_after_each_hand_over() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_node_that_gave_way_gets_the_leadership_back_only_after_a_restart() {
     check(with_node_1_avoiding, |mut script| async move {
         script.start().await;
@@ -195,6 +198,7 @@ fn a_node_that_gave_way_gets_the_leadership_back_only_after_a_restart() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_node_that_gave_way_because_of_its_disk_does_not_get_the_leadership_back() {
     let scenario = |seed| Scenario {
         avoids_leading: vec![2, 3],
@@ -218,6 +222,7 @@ fn a_node_that_gave_way_because_of_its_disk_does_not_get_the_leadership_back() {
 
 /// No commit stalls, because there are no calls.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_quiet_leader_that_loses_its_large_packets_hands_over() {
     check(quiet, |mut script| async move {
         let leader = script.settle().await;
@@ -231,6 +236,7 @@ fn a_quiet_leader_that_loses_its_large_packets_hands_over() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_follower_that_loses_large_packets_says_so_and_campaigns_last() {
     check(quiet, |mut script| async move {
         let [leader, broken, healthy] = script.start().await;
@@ -250,6 +256,7 @@ fn a_follower_that_loses_large_packets_says_so_and_campaigns_last() {
 }
 
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_follower_that_is_too_far_for_the_timeouts_names_the_settings() {
     let scenario = |seed| Scenario {
         flags: vec![("heartbeat", "30ms"), ("election-min", "90ms")],

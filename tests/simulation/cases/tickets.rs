@@ -312,6 +312,7 @@ fn five_nodes(seed: u64) -> Scenario {
 /// As in figure 8 of the Raft paper, the second leader removes an entry from the log of the first, and the third one commits
 /// it. The entry is a resume behind the release of its ticket. A duplicate has passed a read barrier, and waits for this resume.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_duplicate_is_not_refused_while_a_discarded_resume_can_still_commit() {
     check(five_nodes, |mut script| async move {
         script.wait_for_cluster().await;

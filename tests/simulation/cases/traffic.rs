@@ -8,6 +8,7 @@ use crate::{
 
 /// Their replies use the leader's connections. Only periodic calls go to its port.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn followers_do_not_call_the_leader_for_each_entry() {
     const GRANTS: u64 = 100;
     check(quiet, |mut script| async move {

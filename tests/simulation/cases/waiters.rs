@@ -158,6 +158,7 @@ fn only_the_dead_waiters_of_an_earlier_leader_stay_longer() {
 
 /// The rounds move the crash through the interval between two reports.
 #[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn a_repeated_request_keeps_its_position_until_the_promised_time_after_a_crash() {
     check(quiet, |mut script| async move {
         let [leader, follower, crashing] = script.start().await;
