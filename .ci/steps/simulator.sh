@@ -29,7 +29,7 @@ step_fault_at_each_step() {
 }
 
 # Shows that the simulation finds each deliberate bug in tests/simulation/planted.
-# Needs: git
+# Needs: tools, git
 step_planted_bugs() {
     .ci/planted
 }

@@ -51,8 +51,8 @@ mod slewed_clock;
 mod tickets;
 mod typed_input;
 mod unknown_outcome;
-#[cfg(target_os = "linux")] // macOS has no /dev/full.
 mod unoptimized;
+#[cfg(target_os = "linux")] // macOS has no /dev/full.
 mod unwritable_output;
 mod usage;
 mod watch;
