@@ -113,6 +113,8 @@ async fn a_new_node_waits_when_its_list_names_a_node_of_another_cluster() {
 async fn wiping_a_quorum_does_not_create_a_second_cluster() {
     let mut cluster = Cluster::of(3).await;
     token(&cluster.propose(&acquire("a", "a")).await);
+    // The survivor recognizes a wiped member only once it has applied the members. Until then, the others just wait.
+    cluster.converge().await;
     let cluster_id = cluster.nodes[&3].status().cluster;
     let mut wiped = Vec::new();
     for id in [1, 2] {
