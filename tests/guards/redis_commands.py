@@ -1,6 +1,7 @@
 """The script of `fencepost guard redis`, through the recipe of docs/guards/redis.md.
 
-redis_page.rs runs this on Redis, and tests/integrations/recipes/run on Valkey and a cluster. They provide the recipe and a private server.
+redis_page.rs runs this on Redis, and tests/integrations/recipes/run on Valkey and a cluster. They provide the recipe
+and a private server.
 """
 
 import asyncio
