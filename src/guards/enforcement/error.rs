@@ -6,7 +6,7 @@ pub enum EnforcementError {
     /// A name that the database does not accept, or that a reviewer could misread.
     #[error("\"{name}\" cannot be the name of a {what} in {dialect}: {reason}")]
     Name {
-        /// `table`, `schema`, `column` or `resource`.
+        /// `table`, `schema`, `column`, `resource`, `role` or `login`.
         what: &'static str,
         /// The name as given, cut to 80 characters, control characters escaped.
         name: String,

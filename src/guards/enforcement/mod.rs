@@ -40,6 +40,7 @@
 
 mod error;
 mod idle_timeout;
+mod login;
 mod mysql;
 mod name;
 mod plan;
@@ -53,6 +54,8 @@ mod template;
 
 pub use error::EnforcementError;
 pub use idle_timeout::IdleTimeoutScript;
+#[doc(hidden)]
+pub use login::LoginScript;
 pub use name::Dialect;
 pub use plan::{Deletes, Enforcement, UnnamedToken};
 pub use refusal::TriggerRefusal;

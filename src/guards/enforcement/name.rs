@@ -66,6 +66,10 @@ impl Name {
         Self::parse(dialect, "column", text)
     }
 
+    pub(super) fn role(dialect: Dialect, text: &str) -> Result<Self, EnforcementError> {
+        Self::parse(dialect, "role", text)
+    }
+
     fn parse(dialect: Dialect, what: &'static str, text: &str) -> Result<Self, EnforcementError> {
         match invalid_reason(dialect, text) {
             None => Ok(Self {

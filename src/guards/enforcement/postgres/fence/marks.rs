@@ -201,7 +201,7 @@ fn anchor(marks: &Table) -> String {
 }
 
 /// The upsert locks the mark even if it refuses, so the query reads the mark that has refused.
-fn fence_body(marks: &Table) -> String {
+pub(super) fn fence_body(marks: &Table) -> String {
     let marks = marks.quoted();
     let names = check_name("resource", RESOURCE_NAME_CHARS_MAX)
         + &check_name("issuer", ISSUER_NAME_CHARS_MAX);

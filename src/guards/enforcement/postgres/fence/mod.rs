@@ -14,6 +14,7 @@
 //! | [`row_check`] | their function |
 //! | [`status`] | the list of protected tables |
 //! | [`idle`] | the idle timeout of fenced transactions, a separate migration that needs no requirement |
+//! | [`login`] | a fenced login, a separate script that needs no requirement either |
 //! | [`checks`] | the conditions under which a migration stops |
 //! | [`locks`] | the locks that it takes first |
 //! | [`migration`] | the statement around all this, and the creation of functions and triggers |
@@ -30,6 +31,7 @@
 mod checks;
 pub(in super::super) mod idle;
 mod locks;
+pub(in super::super) mod login;
 mod marks;
 mod migration;
 mod note;

@@ -1,0 +1,84 @@
+//! The SQL objects of a fenced login. `docs/adr/0027-a-login-carries-the-token.md` explains the design.
+//!
+//! The SQL is in the files beside this one, which are format strings. `tests/cli/required_fences` has the result.
+//! The bodies of their routines contain only the login's name, which needs no escapes, so their tags are fixed.
+
+use super::{
+    super::{
+        super::{
+            Dialect, LoginScript, TriggerRefusal,
+            name::{Table, literal},
+            tables::create_marks,
+        },
+        STALE_REFUSAL, create_function, regclass, stale_message,
+    },
+    checks,
+    marks::fence_body,
+    migration::{self, indent},
+};
+
+pub(in crate::enforcement) fn apply(plan: &LoginScript) -> String {
+    let header = "fencepost: create a fenced login. Its role has the latest token in its name, so earlier holders cannot log in.\n\
+                  Apply this as a role with CREATEROLE. Afterwards, give the login and its gate two different passwords.";
+    let (name, marks) = (&plan.name, &plan.marks.table);
+    let lock = format!("{} of {}", plan.resource, plan.issuer);
+    let steps = format!(
+        include_str!("apply.sql"),
+        name = name,
+        app = plan.member_of.quoted(),
+        app_name = plan.member_of.literal(),
+        resource = text(&plan.resource),
+        issuer = text(plan.issuer.as_str()),
+        comment = text(&format!("fencepost: the fenced login for {lock}")),
+        marks = regclass(marks),
+        marks_table = marks.quoted(),
+        marks_schema = marks.postgres_schema().literal(),
+        create_marks = create_marks(Dialect::Postgres, &marks.quoted()),
+        check_marks = checks::marks(&plan.marks),
+        borrow_roles = include_str!("borrow_roles.sql"),
+        routines = indent(&routines(name, marks)),
+    );
+    statement(plan, header, &steps)
+}
+
+pub(in crate::enforcement) fn undo(plan: &LoginScript) -> String {
+    let header =
+        "fencepost: drop a fenced login, with its roles and its schema. All marks are kept.";
+    let steps = format!(
+        include_str!("undo.sql"),
+        name = plan.name,
+        borrow_roles = include_str!("borrow_roles.sql"),
+    );
+    statement(plan, header, &steps)
+}
+
+fn statement(plan: &LoginScript, header: &str, steps: &str) -> String {
+    let block = format!(
+        include_str!("block.sql"),
+        name = plan.name,
+        app_name = plan.member_of.literal(),
+        steps = steps,
+    );
+    migration::statement(header, &[&plan.marks.table], &[indent(&block)])
+}
+
+fn routines(name: &str, marks: &Table) -> String {
+    let fence =
+        format!("\"{name}_gate\".fencepost_fence(resource text, issuer text, token bigint)");
+    format!(
+        include_str!("routines.sql"),
+        name = name,
+        create_fence = create_function(&fence, "bigint", "", &fence_body(marks)),
+        no_token = TriggerRefusal::NoToken,
+        no_token_code = TriggerRefusal::NoToken.sqlstate(),
+        other_resource_code = TriggerRefusal::KeyChange.sqlstate(),
+        other_issuer = TriggerRefusal::IssuerChange,
+        other_issuer_code = TriggerRefusal::IssuerChange.sqlstate(),
+        stale = stale_message("token", "stored.token"),
+        stale_code = STALE_REFUSAL.sqlstate(),
+    )
+}
+
+fn text(value: &str) -> String {
+    literal(Dialect::Postgres, value)
+}
