@@ -359,3 +359,40 @@ async fn an_idle_timeout_that_does_not_fit_names_the_limit_or_the_setting() {
         refuses(&format!("{options} --idle-timeout {time}"), part).await;
     }
 }
+
+#[tokio::test]
+async fn a_login_is_refused_with_the_reason_where_it_does_not_fit() {
+    let options = "--guard-table=marks --issuer=prod --member-of=app";
+    let long = format!("postgres --login={}", "n".repeat(44));
+    for (start, reason) in [
+        ("mysql --login=job", "renaming a user breaks"),
+        ("mariadb --login=job", "renaming a user breaks"),
+        ("sqlite --login=job", "has no logins"),
+        ("postgres --login=job --resource=jobs/{id}", "one resource"),
+        ("postgres --login=job --resource=a/exclusive", "shared lock"),
+        ("postgres --login=job --resource=a/shared/0", "shared lock"),
+        (
+            "postgres --login=nightly-report",
+            "name the lock with --resource",
+        ),
+        ("postgres --login=pg_job", "reserves"),
+        (&long, "43 characters"),
+        ("postgres --login=job --table=t", "cannot be used with"),
+        (
+            "postgres --login=job --fence-function",
+            "cannot be used with",
+        ),
+        (
+            "postgres --login=job --undo --drop-marks",
+            "cannot be used with",
+        ),
+        ("postgres", "--login"),
+    ] {
+        refuses(&format!("{start} {options}"), reason).await;
+    }
+    refuses(
+        "postgres --guard-table=marks --login=job --issuer=prod",
+        "--member-of",
+    )
+    .await;
+}

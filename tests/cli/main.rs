@@ -20,6 +20,7 @@ mod failures;
 mod fake_cluster;
 mod follow_members;
 mod forming_permit;
+mod guard_login;
 mod guard_redis;
 mod guard_register;
 mod guard_sql;

@@ -1,4 +1,4 @@
-//! The SQL of a required fence is built from many fragments. This folder has the result, so that a change shows in review.
+//! The SQL of a required fence or a login is built from many fragments. This folder has the result, so that a change shows in review.
 
 use std::{env, fs, path::Path};
 
@@ -6,24 +6,28 @@ use crate::guard_sql::printed;
 
 const REGENERATE: &str = "FENCEPOST_REGENERATE";
 const FENCE: &str = "--guard-table fencing_marks --require-fence accounts --resource accounts/{id}";
+const LOGIN: &str = "--guard-table fencing_marks --login nightly --issuer prod --member-of app";
 
-/// Each file, with its further options.
-const SCRIPTS: [(&str, &str); 5] = [
-    ("postgres.sql", "--dialect postgres"),
+/// Each file, with its options.
+const SCRIPTS: [(&str, &str, &str); 7] = [
+    ("postgres.sql", FENCE, "--dialect postgres"),
     (
         "postgres-options.sql",
+        FENCE,
         "--dialect postgres --observe --exempt-inserts --exempt-columns last_login",
     ),
-    ("postgres-undo.sql", "--dialect postgres --undo"),
-    ("mysql.sql", "--dialect mysql"),
-    ("mysql-undo.sql", "--dialect mysql --undo"),
+    ("postgres-undo.sql", FENCE, "--dialect postgres --undo"),
+    ("mysql.sql", FENCE, "--dialect mysql"),
+    ("mysql-undo.sql", FENCE, "--dialect mysql --undo"),
+    ("login.sql", LOGIN, "--dialect postgres"),
+    ("login-undo.sql", LOGIN, "--dialect postgres --undo"),
 ];
 
 #[tokio::test]
 async fn the_committed_scripts_are_what_the_command_prints() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cli/required_fences");
-    for (name, options) in SCRIPTS {
-        let args: Vec<_> = FENCE.split(' ').chain(options.split(' ')).collect();
+    for (name, kind, options) in SCRIPTS {
+        let args: Vec<_> = kind.split(' ').chain(options.split(' ')).collect();
         let (sql, file) = (printed(&args).await, folder.join(name));
         if env::var_os(REGENERATE).is_some() {
             fs::write(&file, &sql).unwrap();

@@ -1,9 +1,11 @@
 //! `fencepost guard`: makes resources refuse stale writers.
 //!
 //! [`sql`] prints triggers, [`redis`] prints a script, [`mod@write`] replaces a file, and [`probe`] tests a web service.
-//! [`register`] and [`report`] let the cluster check tokens.
+//! [`login`] gives a job a database role that earlier holders cannot use. [`register`] and [`report`] let the cluster check tokens.
 //! Some of these commands connect to a cluster. [`OFFLINE`] lists those that do not.
 
+mod held;
+mod login;
 mod probe;
 mod redis;
 mod register;
@@ -26,6 +28,8 @@ To make a database table refuse lower tokens by itself:
   fencepost guard sql --dialect postgres --table accounts --add-column > guard-accounts.sql
   less guard-accounts.sql                                      # review it
   psql -v ON_ERROR_STOP=1 -f guard-accounts.sql bank           # apply it
+To fence an unchanged job that writes to PostgreSQL, after `guard sql --login`:
+  fencepost hold nightly -- fencepost guard login -- ./job
 To fence Redis commands, or the writes of a file:
   fencepost guard redis > fenced-commands.lua
   fencepost hold report -- fencepost guard write report.txt -- ./make-report
@@ -46,6 +50,8 @@ pub(crate) struct Args {
 enum GuardCommand {
     /// Print SQL that makes a database refuse stale writers
     Sql(sql::Args),
+    /// Run a command with a PostgreSQL login that earlier holders cannot use
+    Login(login::Args),
     /// Print a script that runs Redis commands unless the token is stale
     Redis(redis::Args),
     /// Replace a file with the output of a command unless the token is stale
@@ -61,7 +67,7 @@ enum GuardCommand {
 }
 
 /// Commands that need no cluster and therefore hide the connection options.
-const OFFLINE: [&str; 4] = ["sql", "redis", "write", "probe"];
+const OFFLINE: [&str; 5] = ["sql", "login", "redis", "write", "probe"];
 
 /// Hides the connection options in the [`OFFLINE`] commands.
 pub(crate) fn hide_connection(command: clap::Command) -> clap::Command {
@@ -73,6 +79,7 @@ pub(crate) fn hide_connection(command: clap::Command) -> clap::Command {
 pub(crate) fn run(args: &Args, connection: &connection::Options) -> exit::CommandResult {
     match &args.command {
         GuardCommand::Sql(args) => sql::run(args),
+        GuardCommand::Login(args) => login::run(args),
         GuardCommand::Redis(args) => redis::run(args),
         GuardCommand::Write(args) => write::run(args),
         GuardCommand::Probe(args) => probe::run(args),

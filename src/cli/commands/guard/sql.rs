@@ -10,6 +10,7 @@ use fencepost_guards::enforcement::{
     IdleTimeoutScript, IssuerTableScript, RequiredFenceScript, Script, UnnamedToken,
 };
 
+use super::login::setup::SetupArgs;
 use crate::output::exit::{self, Failure, USAGE};
 use crate::text::duration;
 
@@ -23,6 +24,9 @@ the row's resource (SQLSTATE ZF006). For PostgreSQL, the output is one statement
 running system, begin with --observe. For MySQL, it is a file for the mysql program, and TRUNCATE is not refused. \
 Each script replaces all options of its table.
 
+With --login, the output creates the roles of a fenced login, for `fencepost guard login`. Apply it as a role with \
+CREATEROLE, and then set their passwords, as docs/guards/login.md shows. Here, --undo drops the roles.
+
 With the triggers of --table, a statement fails as a whole if its token is lower than that of a row, \
 whatever its WHERE clause says: \"fencepost: stale fencing token: presented 5, required 7\" (SQLSTATE \
 ZF001). Statements that set no token (ZF002; not in MySQL and MariaDB, see --unnamed-token), DELETEs (ZF003) \
@@ -32,6 +36,8 @@ Examples:
   fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers --idle-timeout 30s
   fencepost guard sql --dialect postgres --guard-table fencing_marks \\
       --require-fence accounts --resource 'accounts/{id}'
+  fencepost guard sql --dialect postgres --guard-table fencing_marks \\
+      --login nightly --issuer prod --member-of app
   fencepost guard sql --dialect postgres --table accounts --add-column | psql -v ON_ERROR_STOP=1
   fencepost guard sql --dialect mariadb --table bank.accounts --key account_no --equal-tokens refuse
   fencepost guard sql --dialect sqlite --table accounts --unique email --unique tenant,number
@@ -40,8 +46,8 @@ Examples:
   fencepost guard sql --dialect postgres --guard-table fencing_marks   # a table of marks, with triggers
   fencepost guard sql --dialect postgres --issuer-table lock_grants    # tokens without a cluster";
 
-/// The options that do not fit a required fence or its function.
-const NOT_FOR_FENCES: [&str; 11] = [
+/// The options that do not fit a required fence, its function, or a login.
+pub(super) const NOT_FOR_FENCES: [&str; 11] = [
     "table",
     "token_column",
     "key-columns",
@@ -63,10 +69,13 @@ const NOT_FOR_FENCES: [&str; 11] = [
            [--idle-timeout <TIME>]
        fencepost guard sql --dialect <DIALECT> --guard-table <NAME> --fence-function
        fencepost guard sql --dialect <DIALECT> --guard-table <NAME> --require-fence <TABLE>
-           --resource <TEMPLATE> [--exempt-inserts] [--exempt-columns <COLUMNS>] [--observe]"
+           --resource <TEMPLATE> [--exempt-inserts] [--exempt-columns <COLUMNS>] [--observe]
+       fencepost guard sql --dialect postgres --guard-table <NAME> --login <NAME>
+           --issuer <NAME> --member-of <ROLE> [--resource <TEMPLATE>]"
 )]
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true)
-    .args(["table", "guard_table", "issuer_table", "require_fence", "fence_function"]))]
+    .args(["table", "guard_table", "issuer_table", "require_fence", "fence_function", "login"]))]
+#[command(group = clap::ArgGroup::new("with_resource").args(["require_fence", "login"]))]
 pub(crate) struct Args {
     /// Database that the SQL is for
     #[arg(long)]
@@ -131,6 +140,8 @@ pub(crate) struct Args {
     drop_marks: bool,
     #[command(flatten)]
     fence: FenceArgs,
+    #[command(flatten)]
+    login: SetupArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -141,8 +152,8 @@ struct FenceArgs {
     #[arg(long, value_name = "TABLE", requires = "resource")]
     require_fence: Option<String>,
     /// Name of the lock that protects a row: a constant, or text with columns in braces, such as
-    /// 'accounts/{id}'. Write a brace itself twice
-    #[arg(long, value_name = "TEMPLATE", requires = "require_fence")]
+    /// 'accounts/{id}'. Write a brace itself twice. With --login, it is a constant, by default the login's name
+    #[arg(long, value_name = "TEMPLATE", requires = "with_resource")]
     resource: Option<String>,
     /// Accept new rows without a fence, as for keys that the database assigns. A stale writer can then create
     /// a deleted row again
@@ -271,6 +282,9 @@ fn migration(args: &Args) -> Result<Option<String>, EnforcementError> {
         }
         let table = GuardTableScript::new(dialect, marks)?;
         return Ok(Some(table.table_if_missing() + ";\n"));
+    }
+    if let Some(plan) = args.login.plan(dialect, marks, fence.resource.as_deref())? {
+        return Ok(Some(if args.undo { plan.undo() } else { plan.apply() }));
     }
     if fence.fence_function {
         let plan = FenceFunctionScript::new(dialect, marks)?;

@@ -1,15 +1,12 @@
 //! The token of a write: from the options, or from the variables that `fencepost hold` sets.
 
-use std::{env, fmt::Display, str::FromStr};
-
 use fencepost::SharedLockNames;
 use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_core::{sequencer::Sequencer, token::TokenValue};
-use serde_json::Value;
 
+use super::super::held::held_locks;
 use crate::output::console;
 use crate::output::exit::{Failure, USAGE};
-use crate::session::outer_hold::{SEVERAL_VARIABLE, parse_lease};
 use crate::session::shared_lock::{self, Side};
 use crate::text::shell::quote;
 
@@ -37,7 +34,9 @@ impl TokenArgs {
                 token,
             });
         }
-        let mut held = held_locks()?;
+        let mut held = held_locks().map_err(|failure| {
+            failure.hint("Run this under `fencepost hold RESOURCE --`, or pass --issuer, --resource and --token.")
+        })?;
         if let Some(exclusive) = exclusive_resource(&held) {
             if resource != Some(&exclusive) {
                 return Err(one_side_only(&exclusive));
@@ -88,35 +87,4 @@ fn warn_if_slot(resource: &ResourceName) {
             quote(resource.as_str())
         )]);
     }
-}
-
-fn held_locks() -> Result<Vec<Sequencer>, Failure> {
-    if env::var_os(SEVERAL_VARIABLE).is_none_or(|list| list.is_empty()) {
-        return Ok(vec![Sequencer {
-            token: variable("FENCEPOST_TOKEN")?,
-            resource: variable("FENCEPOST_RESOURCE")?,
-            issuer: variable("FENCEPOST_ISSUER")?,
-        }]);
-    }
-    let list: Value = variable(SEVERAL_VARIABLE)?;
-    let locks = list
-        .as_array()
-        .and_then(|locks| locks.iter().map(parse_lease).collect());
-    locks.ok_or_else(|| {
-        unusable(
-            SEVERAL_VARIABLE,
-            "each lock needs an issuer, a resource and a token",
-        )
-    })
-}
-
-fn variable<T: FromStr<Err: Display>>(name: &str) -> Result<T, Failure> {
-    let text = env::var(name).map_err(|error| unusable(name, error))?;
-    text.parse().map_err(|error| unusable(name, error))
-}
-
-fn unusable(variable: &str, reason: impl Display) -> Failure {
-    Failure::new(USAGE, format!("cannot use {variable}: {reason}")).hint(
-        "Run this under `fencepost hold RESOURCE --`, or pass --issuer, --resource and --token.",
-    )
 }

@@ -1,0 +1,175 @@
+//! Calls the procedure of a login with psql, so that the user's usual connection settings apply.
+
+use std::io::{ErrorKind, Write as _};
+use std::{pin::pin, process::Stdio, time::Duration};
+
+use fencepost_core::sequencer::Sequencer;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::{Child, Command};
+use tokio::time::{sleep, timeout};
+
+use super::{environment::prefer_primary, gate_url::GateUrl};
+use crate::output::console::{self, ProgressLine};
+use crate::output::exit::{Failure, REFUSED, UNAVAILABLE, UNEXPECTED};
+use crate::text::duration;
+
+/// The procedure is in the schema that has the name of the gate. After an error, `:login` stays empty.
+const SCRIPT: &str = r#"CALL :"USER".take_login(:'resource', :'issuer', :'token', :'patience') \gset
+\echo :SQLSTATE :login
+"#;
+
+/// The procedure sends such a message before each step that may wait.
+const WAITING: &str = "fencepost: waiting for ";
+const NOTICE_AFTER: Duration = Duration::from_secs(3);
+/// The exit code of psql if it has no connection, or has lost it.
+const NO_CONNECTION: i32 = 2;
+
+/// What psql has printed on standard error.
+struct Messages {
+    awaited: String,
+    others: Vec<String>,
+}
+
+/// Returns the name of the login, once no earlier holder has a session.
+pub(super) async fn take_login(
+    url: &GateUrl,
+    lease: &Sequencer,
+    wait: Duration,
+) -> Result<String, Failure> {
+    let mut psql = spawn(url, lease, wait)?;
+    let mut messages = Messages {
+        awaited: "the connection to PostgreSQL".to_owned(),
+        others: Vec::new(),
+    };
+    // The server's own limits do not cover a commit, a frozen server, or all steps together.
+    let Ok(result) = timeout(wait, converse(&mut psql, &mut messages)).await else {
+        return Err(gave_up(wait, &messages));
+    };
+    result?;
+    let output = psql.wait_with_output().await?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    match printed
+        .trim()
+        .split_once(' ')
+        .unwrap_or((printed.trim(), ""))
+    {
+        ("00000", login) if output.status.success() && is_login_of(lease, login) => {
+            warn(&messages.others, login);
+            Ok(login.to_owned())
+        }
+        ("55P03", _) => Err(gave_up(wait, &messages)),
+        (sqlstate, _) => Err(explain(sqlstate, output.status.code(), &messages.others)),
+    }
+}
+
+fn spawn(url: &GateUrl, lease: &Sequencer, wait: Duration) -> Result<Child, Failure> {
+    let variables = [
+        format!("resource={}", lease.resource.as_str()),
+        format!("issuer={}", lease.issuer.as_str()),
+        format!("token={}", lease.token),
+        format!("patience={} milliseconds", wait.as_millis()),
+        "login=".to_owned(),
+        "SHOW_CONTEXT=never".to_owned(),
+    ];
+    let mut psql = Command::new("psql");
+    psql.args(["--no-psqlrc", "--no-password", "--quiet"])
+        .arg(format!("--dbname={}", url.without_password))
+        .args(variables.map(|variable| format!("--set={variable}")))
+        // These belong to the job. Its password would override the gate's line in `.pgpass`.
+        .env_remove("PGOPTIONS")
+        .env_remove("PGPASSWORD")
+        .envs(url.password.iter().map(|password| ("PGPASSWORD", password)))
+        .env("PGCLIENTENCODING", "UTF8")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
+    prefer_primary(psql.as_std_mut());
+    psql.spawn().map_err(|error| {
+        let failure = Failure::cannot_run("psql".as_ref(), &error);
+        match error.kind() {
+            ErrorKind::NotFound => failure.hint(
+                "`guard login` needs psql on the PATH. In Debian and Ubuntu, it is in the package postgresql-client.",
+            ),
+            _ => failure,
+        }
+    })
+}
+
+/// Sends the script, and reads the messages until psql has ended. Shows what a slow call waits for.
+async fn converse(psql: &mut Child, messages: &mut Messages) -> Result<(), Failure> {
+    let mut input = psql.stdin.take().expect("the input is piped");
+    // If psql has already ended, its messages say why.
+    let _ = input.write_all(SCRIPT.as_bytes()).await;
+    drop(input);
+    let mut lines = BufReader::new(psql.stderr.take().expect("the errors are piped")).split(b'\n');
+    let (mut progress, mut notice) = (ProgressLine::default(), pin!(sleep(NOTICE_AFTER)));
+    loop {
+        tokio::select! {
+            line = lines.next_segment() => {
+                let Some(line) = line? else { break };
+                let line = String::from_utf8_lossy(&line);
+                match line.split_once(WAITING) {
+                    Some((_, awaited)) => awaited.clone_into(&mut messages.awaited),
+                    None => messages.others.push(line.trim().to_owned()),
+                }
+            }
+            () = &mut notice => {
+                progress.show(format!("{WAITING}{}", messages.awaited));
+                notice.set(sleep(NOTICE_AFTER));
+            }
+        }
+    }
+    psql.wait().await?;
+    Ok(())
+}
+
+/// The name goes into variables without escapes.
+fn is_login_of(lease: &Sequencer, login: &str) -> bool {
+    login.ends_with(&format!("_{}", lease.token))
+        && login.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+}
+
+fn warn(messages: &[String], login: &str) {
+    let _ = console::warn(messages.iter().cloned());
+    // The rest of the server's notice may be in another language.
+    if messages.iter().any(|message| message.contains("MD5")) {
+        let _ = writeln!(
+            console::stderr(),
+            "  Set the password of {login} again, after SET password_encryption = 'scram-sha-256'."
+        );
+    }
+}
+
+fn gave_up(wait: Duration, messages: &Messages) -> Failure {
+    let (wait, awaited) = (duration::human(wait), &messages.awaited);
+    Failure::new(
+        UNAVAILABLE,
+        format!("gave up after {wait} of waiting for {awaited}"),
+    )
+    .hint("The command did not start. Try again later, or raise --wait.")
+}
+
+fn explain(sqlstate: &str, psql_code: Option<i32>, messages: &[String]) -> Failure {
+    let code = match sqlstate {
+        _ if sqlstate.starts_with("ZF") => REFUSED,
+        _ if psql_code == Some(NO_CONNECTION) => UNAVAILABLE,
+        _ => UNEXPECTED,
+    };
+    let mut lines = messages.iter().filter(|line| !line.is_empty());
+    let first = lines.next().map_or("psql gave no reason", String::as_str);
+    let message = match first.split_once("fencepost: ") {
+        Some((_, ours)) => ours.to_owned(),
+        None => format!("cannot call the gate: {first}"),
+    };
+    let failure = lines.fold(Failure::new(code, message), Failure::hint);
+    match sqlstate {
+        "ZF001" => failure.hint("The command did not start. Acquire the lock again."),
+        // There is no such schema, or no such procedure.
+        "3F000" | "42883" => failure.hint(
+            "FENCEPOST_GATE_URL must name the role NAME_gate, and the database in which you have applied \
+             `fencepost guard sql --login NAME`.",
+        ),
+        _ => failure.hint("The command did not start."),
+    }
+}
