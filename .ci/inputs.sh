@@ -4,7 +4,7 @@
 # .ci/passed has a hash of the inputs with which each of these steps last passed. So the decision needs no base commit, and a
 # change cannot slip through between two runs: the step runs every time until `.ci/run --record` has stored its new hash.
 
-readonly conditional_steps=(go java python typescript conformance guards probe web_page_lints payment alerts chart logrotate publish openapi generated_code benchmark_lints client_apis rust_api)
+readonly conditional_steps=(go java python typescript conformance guards probe login web_page_lints payment alerts chart logrotate publish openapi generated_code benchmark_lints client_apis rust_api)
 # Those of them that start a node.
 readonly server_steps=(conformance chart logrotate openapi)
 readonly passed=.ci/passed
@@ -33,6 +33,7 @@ inputs() {
     conformance) files .ci/{clients,steps/{libraries,rust}.sh} clients ':!*.md' proto tests/{cluster/fixture.rs,support,system/cluster} ;;
     guards) files "${guard_test[@]}" tests/{guards,compatibility/releases} docs/guards ;;
     probe) files "${guard_test[@]}" src/probe tests/system/probe ;;
+    login) files "${guard_test[@]}" "${python_tools[@]}" tests/integrations/login docs/guards/login.md ;;
     web_page_lints) files .ci/ui src/cli/commands/ui/page tests/integrations/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
     payment) files .ci/steps/fencing.sh "${python_tools[@]}" clients/python/src examples/recipes tests/integrations/recipes clients/go ;;
     alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/{alerts-test.yaml,dashboard} ;;

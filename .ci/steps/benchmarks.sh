@@ -34,3 +34,9 @@ step_overload_benchmark() {
     CGO_ENABLED=0 go -C benches/overload/clients vet .
     FENCEPOST_TEST_BINARY="$(debug_binary)" MILLICORES=1000 BURST=500 CALLS=800 benches/overload/run
 }
+
+# Runs three rounds of benches/login.
+# Needs: tools, Python
+step_login_benchmark() {
+    FENCEPOST_BINARY="$(debug_binary)" benches/login/run 3
+}

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Tests the guards with real databases, drivers and frameworks.
 
+readonly oldest_postgres=13.23 newest_postgres=18.6
+
 # Runs tests/guards with PostgreSQL, MariaDB, Redis and other lock services.
 # Needs: root, tools
 step_guards() {
@@ -121,13 +123,39 @@ each_client_with_databases() {
 # Needs: root, tools, micromamba
 # Other tests need MERGE and ICU, which the oldest lacks.
 step_postgres_versions() {
-    with_postgres 13.23 enforcement::required:: frozen:: --skip mysql --skip sqlite
-    with_postgres 18.6 enforcement:: frozen:: --skip mysql --skip mariadb --skip sqlite
+    with_postgres "$oldest_postgres" enforcement::required:: frozen:: --skip mysql --skip sqlite
+    with_postgres "$newest_postgres" enforcement:: frozen:: --skip mysql --skip mariadb --skip sqlite
 }
 
 with_postgres() {
     with_server FENCEPOST_POSTGRES_PROGRAMS "postgresql=$1" system-guards "${@:2}"
 }
+
+# Tests the fenced login on the oldest and the newest PostgreSQL.
+# Needs: tools, micromamba, Python
+step_login() {
+    login_tests "$oldest_postgres $newest_postgres" --ignore test_jobs.py
+}
+
+# Kills and freezes unchanged jobs and migrations, and counts the lost updates with and without a fenced login.
+# Needs: tools, micromamba, Java, Node.js, Python
+# Django refuses the oldest PostgreSQL.
+step_login_jobs() {
+    login_tests "$newest_postgres" test_jobs.py -rP --show-capture stdout
+}
+
+# login_tests 'VERSION...' ARGUMENT...
+login_tests() (
+    directory="$(mktemp -d)"
+    trap 'rm -rf "$directory"' EXIT
+    chmod 755 "$directory"
+    programs=""
+    for version in $1; do
+        micromamba create -q -y -p "$directory/$version" --override-channels -c conda-forge "postgresql=$version"
+        programs+=":$directory/$version/bin"
+    done
+    FENCEPOST_POSTGRES_PROGRAMS="${programs#:}" FENCEPOST_BINARY="$(debug_binary)" tests/integrations/login/run "${@:2}"
+)
 
 # Tests the Rust guards, the required fence and each ORM with MySQL itself in place of MariaDB.
 # Needs: root, tools, micromamba, Go, Java, Node.js, Python

@@ -1,0 +1,2 @@
+SELECT slow(1);
+UPDATE prices SET cents = cents * 100;
