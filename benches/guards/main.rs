@@ -3,7 +3,7 @@
 //!
 //!     cargo bench --bench guards                     # all of them, about five minutes
 //!     cargo bench --bench guards -- postgres memory  # some of them
-//!     cargo bench --bench guards -- stacks           # ORMs of other languages, only on request
+//!     cargo bench --bench guards -- stacks           # the usual stacks of other languages, only on request
 //!     cargo bench --bench guards -- required         # groups, required fences and the idle timeout, only on request
 //!
 //! `postgres`, `mariadb` and `redis` fail if their server is not installed.
