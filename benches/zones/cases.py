@@ -122,7 +122,7 @@ def slots(run: Run, cluster: Cluster) -> None:
         for column, history in _with_each_ttl(run, cluster, row, case):
             _add_round_trips(run, row, column, times_of(history), unit)
     # Here the queue limits the rate, and not the slots. So no grant follows one certain release.
-    row = "hand-over of a slot with short jobs, in round trips between grants"
+    row = "between two grants of slots with short jobs, in round trips"
     short = replace(free, duration_ms=800 * unit, lead_in_ms=20 * unit, holders=12, slots=4)
     for column, history in _with_each_ttl(run, cluster, row, short):
         run.report.add(row, column, f"**{number(1000 / history.jobs_per_second() / unit)}**")
@@ -164,8 +164,6 @@ def _behind_busy_workers(run: Run, cluster: Cluster) -> None:
     )
     for column, history in _with_each_ttl(run, cluster, row, busy):
         run.report.add(f"{row}, ms", column, with_range(history.acquire_times(EXCLUSIVE)))
-        worst = max(history.waits_beyond_longest_job())
-        run.report.add("that wait minus its longest job, at most, ms", column, f"**{worst:,.0f}**")
 
 
 def calls(run: Run, cluster: Cluster) -> None:

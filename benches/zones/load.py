@@ -88,20 +88,6 @@ class History:
     def acquire_times(self, side: str = "") -> list[float]:
         return _enough("acquires", [hold.granted - hold.requested for hold in self._measured(side)])
 
-    def waits_beyond_longest_job(self) -> list[float]:
-        """Each exclusive wait, minus the longest shared job that ran during it."""
-        times = []
-        for waiter in self._measured(EXCLUSIVE):
-            jobs = [
-                job.finished - job.granted
-                for job in self._holds
-                if (job.resource, job.side) == (waiter.resource, SHARED)
-                and waiter.requested < job.finished <= waiter.granted
-            ]
-            if jobs:
-                times.append(waiter.granted - waiter.requested - max(jobs))
-        return _enough("waits behind shared holders", times)
-
     def hand_over_times(self, side: str = "") -> list[float]:
         """From the start of a release to the grant of a holder that was already waiting."""
         times = [

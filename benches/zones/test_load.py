@@ -65,10 +65,9 @@ def test_an_exclusive_holder_must_work_alone(granted: float, side: str) -> None:
         History(BOTH_SIDES, [*alternating(), Hold("a", 0, granted, granted + 1, side)])
 
 
-def test_an_exclusive_wait_is_compared_with_the_longest_job_of_its_lock() -> None:
+def test_the_waits_of_one_side_are_measured() -> None:
     history = History(BOTH_SIDES, [*alternating(), Hold("b", 0, 0, 150, SHARED)])
     assert history.acquire_times(EXCLUSIVE) == [38] * 10
-    assert history.waits_beyond_longest_job() == [38 - 50] * 10
 
 
 def test_each_resource_gets_holders_of_both_sides() -> None:
