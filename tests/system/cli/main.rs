@@ -20,6 +20,7 @@ mod secured_node;
 
 mod acquire_in_scripts;
 mod bench;
+mod capacity;
 mod cert_chains;
 mod demo;
 mod dev;
