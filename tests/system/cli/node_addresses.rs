@@ -9,7 +9,7 @@ use crate::{
     finish, shell,
 };
 
-const PAGE: &str = include_str!("../../../docs/running-a-cluster.md");
+const PAGE: &str = include_str!("../../../docs/upgrading.md");
 
 async fn with_peer_addresses(addresses: &[&str]) -> FakeCluster {
     let cluster = FakeCluster::start(addresses.len().try_into().unwrap()).await;
