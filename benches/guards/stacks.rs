@@ -41,6 +41,9 @@ const VARIANTS: [(&str, bool, bool); 3] = [
     ("required", true, true),
 ];
 
+/// Transactions before the measurement, in which a JVM compiles its code.
+const WARM_UP: u64 = 2000;
+
 const MARKS: &str = "fencing_marks";
 
 /// The proxy's timer rounds this up to a millisecond, so the benchmark prints the round trip that results.
@@ -53,8 +56,6 @@ struct Route {
     is_delayed: bool,
     /// Transactions for each command, so that the pipe to the program does not count.
     batch: u64,
-    /// Transactions before the measurement, in which a JVM compiles its code.
-    warm_up: u64,
 }
 
 const ROUTES: [Route; 2] = [
@@ -62,13 +63,11 @@ const ROUTES: [Route; 2] = [
         name: "loopback",
         is_delayed: false,
         batch: 20,
-        warm_up: 2000,
     },
     Route {
         name: "network",
         is_delayed: true,
         batch: 1,
-        warm_up: 20,
     },
 ];
 
@@ -100,6 +99,7 @@ async fn measure_route(server: &Server, route: Route) {
     };
     let round_trip = server.round_trip(&routed(&url)).await;
     for stack in STACKS {
+        proxy.set_delay(Duration::ZERO);
         let mut variants = Vec::new();
         // Each has its own database, because the requirement also adds triggers to the marks.
         for (name, is_fenced, is_required) in VARIANTS {
@@ -108,9 +108,10 @@ async fn measure_route(server: &Server, route: Route) {
                 app: Application::start(stack, &url).await,
                 next_token: is_fenced.then_some(1 << 50),
             };
-            writer.writes(0, route.warm_up).await;
+            writer.writes(0, WARM_UP).await;
             variants.push(Variant::new(name, 0, vec![Box::new(writer)]));
         }
+        proxy.set_delay(ONE_WAY);
         let (dialect, Stack { language, name }) = (server.dialect(), stack);
         println!("{language} {name} in {dialect:?}, with round trips of {round_trip:.2?}:");
         rounds::measure(route.name, route.batch, variants).await;
