@@ -7,7 +7,7 @@ use super::{
 };
 
 /// The variables that clients read, and those that `fencepost hold` sets, without the prefix.
-const OF_CLIENTS: [&str; 16] = [
+const OF_CLIENTS: [&str; 17] = [
     "ACCESS_TOKEN_FILE",
     "ALL_LEASES",
     "CA",
@@ -15,6 +15,7 @@ const OF_CLIENTS: [&str; 16] = [
     "CLUSTER_ID",
     "ENDPOINTS",
     "FOLLOW_MEMBERS",
+    "GATE_URL",
     "HOLD",
     "HOLDER",
     "KEY",
