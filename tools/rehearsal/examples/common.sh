@@ -7,14 +7,18 @@ fail() {
     exit 1
 }
 
-# first_block PAGE INFO [HEADING]: prints the first code block with this text after its opening fence, from the heading on.
+# first_block PAGE INFO [HEADING [CODE]]: prints the first code block with this text after its opening fence, from the
+# heading on. With CODE, it skips the blocks that do not contain it.
 first_block() {
-    awk -v fence="\`\`\`$2" -v heading="${3:-}" '
+    awk -v fence="\`\`\`$2" -v heading="${3:-}" -v code="${4:-}" '
         heading == "" || $0 == "## " heading { found = 1 }
-        inside && $0 == "```" { exit }
-        inside { print }
+        inside && $0 == "```" {
+            if (code == "" || index(block, code)) { printf "%s", block; exit }
+            inside = 0; block = ""
+        }
+        inside { block = block $0 "\n" }
         found && $0 == fence { inside = 1 }' "$ROOT/$1" | grep '' ||
-        fail "$1 has no block '$2'"
+        fail "$1 has no block '$2'${4:+ with '$4'}"
 }
 
 # pip_install WHEEL PACKAGE...: creates ./venv with the project of this wheel from the rehearsal's index, and the
