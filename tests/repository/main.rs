@@ -6,6 +6,7 @@
 mod alerts;
 mod documents;
 mod exit_codes;
+mod figures;
 mod imports;
 mod installed_manual;
 mod layout;
