@@ -18,7 +18,7 @@ first_block() {
         }
         inside { block = block $0 "\n" }
         found && $0 == fence { inside = 1 }' "$ROOT/$1" | grep '' ||
-        fail "$1 has no block '$2'${4:+ with '$4'}"
+        fail "$1 has no block '$2'${4:+ that contains $4}"
 }
 
 # pip_install WHEEL PACKAGE...: creates ./venv with the project of this wheel from the rehearsal's index, and the
