@@ -11,6 +11,7 @@ readonly client_releases=(
     f91b099b9a682f450d5942f4c606a80a1260aa2d
     767bec6d258e658d818a976cfe2b513c7c0f3d93
     a22a88eb9d8896ff169ecf1dfe588504a8413388
+    f4fc8f958e652931bf81963ba6c3e4a740b1f5e5
 )
 releases_repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 

@@ -3,7 +3,7 @@
   <parent>
     <groupId>fencepost</groupId>
     <artifactId>fencepost-parent</artifactId>
-    <version>0.1.9</version>
+    <version>0.1.10</version>
   </parent>
   <artifactId>fencepost-tests</artifactId>
   <description>The tests of all modules, which share a fake cluster and one JVM</description>
