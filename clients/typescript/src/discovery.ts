@@ -59,7 +59,10 @@ export class KnownCluster {
     return !this.#verified && !(this.requiredId && this.id && AFTER_ACQUIRE.includes(method));
   }
 
-  /** Whether the call is new work, which could leave a stray grant in the other cluster that last answered there. */
+  /**
+   * Whether the call is new work, and another cluster last answered there. That cluster refuses an Acquire by its
+   * `askedAt`, but could apply other new work.
+   */
   mustSkip(node: Node, method: string): boolean {
     return node.foreignId !== undefined && !AFTER_ACQUIRE.includes(method);
   }

@@ -360,7 +360,10 @@ class Calls:
             raise error
 
     async def _require_own_cluster(self, node: Node, timeout: float) -> None:
-        """Asks a node that was in another cluster, where new work would leave a stray grant."""
+        """Asks a node that was in another cluster, before it gets new work.
+
+        That cluster refuses an Acquire by its `asked_at`, but could apply other new work.
+        """
         try:
             status = await node.connection().send(StatusRequest(), timeout)
         except AttemptError as error:

@@ -214,7 +214,7 @@ final class Calls {
       try {
         checkOpen(context);
         if (node.isForeign && call.avoidsOtherClusters()) {
-          // The other cluster would obey the request, and keep a grant that has no holder.
+          // The other cluster refuses an Acquire by its asked_at, but could apply other new work.
           discovery.askForeignNodes();
           throw notAMember(node);
         }
