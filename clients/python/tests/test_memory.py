@@ -5,6 +5,7 @@ import contextlib
 import gc
 import inspect
 import socket
+import sys
 
 import pytest
 from fake_cluster import PATIENCE, eventually
@@ -119,6 +120,22 @@ def test_each_call_has_a_new_hold(client, decorated):
     assert (first.resource, second.token > first.token) == ("jobs/1", True)
     with pytest.raises(FencepostError, match="no current lease"):
         current_lease()
+
+
+def test_annotations_may_name_types_that_are_not_defined(client):
+    source = """
+class Account:
+    @client.locked("r")
+    def merge(self, other: Account, fee: Decimal = 0) -> Account:
+        return other
+"""
+    # Before 3.14, Python itself needs this import for such annotations.
+    header = "from __future__ import annotations" if sys.version_info < (3, 14) else ""
+    names = {"client": client}
+    exec(header + source, names)
+    merge = names["Account"].merge
+    assert merge(None, "other") == "other"
+    assert inspect.getfullargspec(merge).args == ["self", "other", "fee"]
 
 
 def test_only_the_own_busy_lock_skips_a_call(memory, client, decorated):
