@@ -1,4 +1,4 @@
-"""Runs the services examples/accounts_*.py, and calls them with the usual HTTP clients."""
+"""Runs the web services of examples/ and the manual, and calls them with the usual HTTP clients."""
 
 import asyncio
 import socket
@@ -15,8 +15,13 @@ import pytest
 import requests
 import urllib3
 from conftest import PATIENCE
+from fastapi import Depends, FastAPI
+from fastapi.testclient import TestClient
+from pages import DOCS, python_block
 
+from fencepost import Lease
 from fencepost.guard import Fence, stale_from_response
+from fencepost.testing import MemoryCluster
 
 Start = Callable[..., object]
 
@@ -71,6 +76,19 @@ def test_service_refuses_or_observes(
 def test_django_ignores_other_views(start: Start) -> None:
     url = serve(start, "django", observe=False).replace("accounts", "ping")
     assert httpx.post(url, timeout=PATIENCE).text == "pong"
+
+
+def test_fastapi_request_fails_if_its_dependency_has_lost_the_lock() -> None:
+    cluster, app = MemoryCluster.isolated(), FastAPI()
+
+    def place_order(lease: Lease) -> None:
+        if lease.resource == "carts/2":
+            cluster.revoke(lease.resource)
+
+    with cluster.client() as client, TestClient(app, raise_server_exceptions=False) as web:
+        names = {"app": app, "client": client, "Depends": Depends, "place_order": place_order}
+        exec(python_block(DOCS / "reference/clients.md", "Depends("), names)
+        assert [web.post(f"/carts/{cart}/checkout").status_code for cart in (1, 2)] == [200, 500]
 
 
 def test_each_http_client_gives_the_stale_error(start: Start) -> None:
