@@ -28,11 +28,14 @@ step_zones_benchmark() {
     FENCEPOST_BINARY="$(debug_binary)" benches/zones/run --rounds 1 --warm-up 1 --allow-busy
 }
 
-# Runs each case of benches/overload once, with fewer calls and a whole core.
+# Tests the program of benches/overload, and runs each case once, with fewer calls and a whole core. One short recovery follows.
 # Needs: root, tools, Go
 step_overload_benchmark() {
     CGO_ENABLED=0 go -C benches/overload/clients vet .
+    CGO_ENABLED=0 go -C benches/overload/clients test -vet=off .
     FENCEPOST_TEST_BINARY="$(debug_binary)" MILLICORES=1000 BURST=500 CALLS=800 benches/overload/run
+    CGO_ENABLED=0 go -C clients/go/examples build -o "$PWD/target/clients/go/driver" "$(go -C clients/go list -m)/driver"
+    FENCEPOST_TEST_BINARY="$(debug_binary)" MILLICORES=250 WORKERS=30 CLIENTS=3 benches/overload/run recovery go/free/freeze-5
 }
 
 # Runs three rounds of benches/login.

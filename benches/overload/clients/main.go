@@ -1,6 +1,6 @@
 // This program plays the clients of benches/overload/run. It reads the environment variables of fencepost, also for etcd.
 //
-// Its argument selects what the clients do: bystander, herd or burst. It prints one line of numbers.
+// Its argument selects what the clients do: bystander, herd, burst or recovery. It prints one line of numbers.
 package main
 
 import (
@@ -14,8 +14,8 @@ import (
 )
 
 var (
-	system   = flag.String("system", "fencepost", "fencepost, etcd, or the path of a conformance driver")
-	count    = flag.Int("clients", 100, "clients of the herd or the burst")
+	system   = flag.String("system", "fencepost", "fencepost or etcd; for a recovery, etcd or the command of a conformance driver")
+	count    = flag.Int("clients", 100, "clients of the herd, the burst or the recovery")
 	duration = flag.Duration("duration", 20*time.Second, "how long the bystander or the herd runs")
 	peak     = flag.Int("burst", 8000, "locks per second during the burst")
 )
@@ -38,13 +38,10 @@ type client interface {
 }
 
 func connect() client {
-	switch *system {
-	case "fencepost":
-		return connectFencepost()
-	case "etcd":
+	if *system == "etcd" {
 		return connectEtcd()
 	}
-	return startDriver(*system)
+	return connectFencepost()
 }
 
 func check(err error) {
@@ -152,9 +149,9 @@ func burst() {
 
 func main() {
 	flag.Parse()
-	run, found := map[string]func(){"bystander": bystander, "herd": herd, "burst": burst}[flag.Arg(0)]
+	run, found := map[string]func(){"bystander": bystander, "herd": herd, "burst": burst, "recovery": recovery}[flag.Arg(0)]
 	if !found {
-		log.Fatal("the argument must be bystander, herd or burst")
+		log.Fatal("the argument must be bystander, herd, burst or recovery")
 	}
 	run()
 }
