@@ -103,7 +103,8 @@ type verdict struct {
 	isRecovered bool
 	// ideal is the seconds in which the spare capacity could serve the holds that were open at the end of the trigger.
 	ideal float64
-	// callsPerHold covers the trigger and the recovery.
+	// callsPerHold covers the trigger and the recovery. It divides by the granted holds: those that fail without a call would
+	// make the others look cheap.
 	callsPerHold float64
 	// failed counts since the start of the trigger, and open at the end of the history.
 	failed, open int
@@ -125,10 +126,6 @@ func (t trial) judge(h history) verdict {
 	end, holds := min(t.until+v.seconds+settleSeconds, len(h)), 0
 	for n := t.from; n < len(h); n++ {
 		v.failed += h[n].failed
-		// No node has served the holds that failed during a freeze, so they would make the others look cheap.
-		if isFrozen := t.isFreeze && n < t.until; n < end && !isFrozen {
-			holds += h[n].failed
-		}
 		if n < end {
 			holds += h[n].granted
 		}

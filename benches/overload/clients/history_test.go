@@ -62,18 +62,14 @@ func TestTheGoalIsTwiceTheIdealPlusFifteenSeconds(t *testing.T) {
 	}
 }
 
-func TestHealthySecondsAfterTheRecoveryDoNotHideItsCalls(t *testing.T) {
+func TestNeitherFailedHoldsNorLaterSecondsHideTheCallsOfARecovery(t *testing.T) {
 	h := afterFreeze(seconds(3, 0), seconds(10, 100))
 	for n := freeze.until; n < len(h); n++ {
 		h[n].calls += 500
+		h[n].failed = 10
 	}
 	if got := freeze.judge(h).callsPerHold; got != 3 {
 		t.Errorf("1,500 calls for 500 holds gave %v", got)
-	}
-	burst := freeze
-	burst.isFreeze = false
-	if got := burst.judge(h).callsPerHold; got != 2.5 {
-		t.Errorf("with the 100 holds that failed during a burst, they gave %v", got)
 	}
 }
 
