@@ -92,6 +92,15 @@ test("a missing table names the command, and an ignored write is no admission", 
   await assert.rejects(raise(fence(1n)), /has not stored a valid token/);
 });
 
+test("in MySQL, a missing schema counts as a missing table", async () => {
+  const { transaction } = await open();
+  for (const errno of [1049, 1146]) {
+    const run = () => Promise.reject(Object.assign(new Error("not found"), { errno }));
+    const refused = raiseOnly({ ...transaction, dialect: "mysql", identity: {}, run }, parseMarks(fence(1n)));
+    await assert.rejects(refused, { name: "MissingTableError" });
+  }
+});
+
 test("a block rejects with a refusal that it has swallowed, and the next block starts afresh", async () => {
   const { transaction, raise } = await open();
   const block = <T>(work: () => T) => runBlock(transaction, "owner", parseMarks(fence(5n)), work);

@@ -32,7 +32,9 @@ const SQLITE_REFUSAL = /fencepost: (stale fencing token|issuer change refused)[^
 
 export function isMissingTable(dialect: Dialect, error: unknown): boolean {
   const { code, message } = original(error);
-  return dialect === "sqlite" ? SQLITE_NO_TABLE.test(message) : code === (dialect === "mysql" ? "1146" : "42P01");
+  // MySQL has a separate code, 1049, for a missing schema.
+  if (dialect === "mysql") return ["1049", "1146"].includes(code);
+  return dialect === "sqlite" ? SQLITE_NO_TABLE.test(message) : code === "42P01";
 }
 
 /** MariaDB can compare a row with the transaction's snapshot itself. */

@@ -108,12 +108,13 @@ enum MarksDialect {
             .formatted(id(), table, this == POSTGRES ? " --idle-timeout 30s" : "");
   }
 
+  /** MySQL (1049) and H2 (90079) have a separate code for a missing schema. */
   boolean isMissingTable(SQLException error) {
     return switch (this) {
       case POSTGRES -> "42P01".equals(error.getSQLState());
-      case MYSQL, MARIADB -> error.getErrorCode() == 1146;
+      case MYSQL, MARIADB -> List.of(1049, 1146).contains(error.getErrorCode());
       case SQLITE -> mentions(error, "no such table");
-      case H2 -> List.of(42102, 42103, 42104).contains(error.getErrorCode());
+      case H2 -> List.of(42102, 42103, 42104, 90079).contains(error.getErrorCode());
     };
   }
 

@@ -66,6 +66,14 @@ class H2MarksTest {
   }
 
   @Test
+  void missingSchemaIsAMissingTable() throws SQLException {
+    open("");
+    var elsewhere = new JdbcGuard(new MarksTable("absent.marks"));
+    assertThrows(
+        MissingTableException.class, () -> elsewhere.fenced(source, token(5, "prod"), c -> {}));
+  }
+
+  @Test
   void waiterComparesWithTheCommittedMark() throws Exception {
     open("");
     connection.createStatement().execute(CREATE);

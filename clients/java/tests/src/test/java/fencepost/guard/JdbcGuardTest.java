@@ -85,6 +85,13 @@ class JdbcGuardTest {
   }
 
   @Test
+  void knowsTheCodesOfMySqlForAMissingSchemaOrTable() {
+    assertTrue(MarksDialect.MYSQL.isMissingTable(new SQLException("no schema", "42000", 1049)));
+    assertTrue(MarksDialect.MYSQL.isMissingTable(new SQLException("no table", "42S02", 1146)));
+    assertFalse(MarksDialect.MYSQL.isMissingTable(new SQLException("denied", "42000", 1142)));
+  }
+
+  @Test
   void onlyAnOldSnapshotIsTemporary() {
     assertTrue(new OldSnapshotException(RefusedResource.UNKNOWN, null).isTemporary());
     assertFalse(new StaleTokenException(1, 2).isTemporary());
