@@ -37,7 +37,7 @@ func (c *Client) admit(ctx context.Context, fence guard.Fence, once bool) error 
 	request := &pb.AdmitRequest{Issuer: s.Issuer, Resource: s.Resource, Token: uint64(s.Token), Once: once}
 	return c.operate(ctx, func(ctx context.Context) error {
 		hasEffect := false
-		options := callOptions{method: "Admit", deadline: deadlineIn(c.timeout), callLimit: c.callLimit}
+		options := callOptions{method: "Admit", deadline: deadlineIn(c.timeout)}
 		if once {
 			// There may be no second attempt, so the first gets all the time.
 			options.timeout, options.isSpent = c.timeout, func() bool { return hasEffect }

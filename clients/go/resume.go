@@ -89,7 +89,7 @@ func (c *Client) sendResume(ctx context.Context, t ticket, request *pb.ResumeReq
 	_ *pb.ResumeResponse, firstSent time.Duration, hasEffect bool, _ error,
 ) {
 	var lastAttempt uint32 // 0 while no node has lacked the method
-	options := callOptions{method: "Resume", deadline: deadline, callLimit: c.callLimit}
+	options := callOptions{method: "Resume", deadline: deadline}
 	options.isSpent = func() bool { return lastAttempt != 0 && request.Attempt >= lastAttempt }
 	result, hasEffect, err := c.callWithTicket(ctx, t, options, func(ctx context.Context, conn *connection, option grpc.CallOption) (response, error) {
 		if request.Attempt++; request.Attempt == 1 {

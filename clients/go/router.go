@@ -153,6 +153,14 @@ func (r *router) isCompleting(after time.Duration) bool {
 	return slices.ContainsFunc(r.nodes(), func(n *node) bool { return n.isCompleting(after) })
 }
 
+// slowTimeout returns the longest of any node.
+func (r *router) slowTimeout() (timeout time.Duration) {
+	for _, n := range r.nodes() {
+		timeout = max(timeout, n.slowTimeout())
+	}
+	return timeout
+}
+
 // suspect checks all connections that have been silent since a time. A NAT forgets them together,
 // and a short lease cannot wait for a timeout at each.
 func (r *router) suspect(since time.Duration, isUrgent bool) {

@@ -24,8 +24,9 @@ type Config struct {
 	Endpoints []string
 	// FixedEndpoints makes the client call only the endpoints, whatever the members are.
 	FixedEndpoints bool
-	// Timeout limits a call with all its retries, not counting a wait in the queue. The default is 10 s.
-	// [WithTimeout] replaces it for one hold.
+	// Timeout limits a call with all its retries, not counting a wait for a busy lock. The default is 10 s.
+	// [WithTimeout] replaces it for one hold. In a burst, calls first queue in the client. That time does not
+	// count either, as long as the cluster completes the calls ahead.
 	Timeout time.Duration
 	// ClusterID is the only cluster to accept. By default, the client accepts the first that answers,
 	// and one that replaces it after a loss of all disks. With it, the first call does not wait up to

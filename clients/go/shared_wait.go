@@ -51,7 +51,7 @@ func (s *sharedRequest) awaitEarlier(ctx context.Context, lease *Lease) error {
 		return err
 	}
 	// Unlike the watch, a read of the other side does not show that the caller's own grant was revoked.
-	options := callOptions{deadline: deadlineIn(max(s.waitLeft(), s.callTimeout())), timeout: urgentTimeout}
+	options := callOptions{deadline: deadlineIn(max(s.waitLeft(), s.callTimeout())), timeout: urgentTimeout, lane: laneImmediate}
 	outcomes, sent, err := s.client.renew(ctx, options, func() []*Lease { return []*Lease{lease} })
 	if err == nil {
 		lease.applyRenewal(sent, outcomes[0])
@@ -111,6 +111,7 @@ func (w *earlierWait) poll(ctx context.Context) {
 		if sleep(ctx, shortened(pause)); w.watchAnswered.Load() {
 			await(ctx, w.watchEnded, shortened(watchedListInterval-pause))
 		}
+		w.request.yield()
 		// Without a token, because a deposed leader could show an ended grant again and again.
 		live, _, err := w.request.readEarlier(ctx, w.lease, 0, retryEnd)
 		w.mu.Lock()

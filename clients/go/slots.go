@@ -23,7 +23,8 @@ const (
 
 const (
 	maxSemaphoreName = name.MaxResource - len(slotsInfix+queueSuffix)
-	maxListPage      = 1000 // the limit of the protocol
+	// slotsPage has room for all slots and the queue lock. A larger page would weigh more in a node's limits.
+	slotsPage = 100
 	// arrivalTries is how many races a caller may lose before it queues, where it cannot starve.
 	arrivalTries = 4
 	// maxRacersPerSlot is how many callers of one client may want each slot before a second try is futile.
@@ -161,7 +162,8 @@ func (s *slotSearch) tryOnArrival(ctx context.Context) error {
 			return cmp.Or(err, s.notAcquired())
 		}
 		slot := spare[0]
-		if lost > 0 {
+		// The longer a call takes, the more callers race for the lowest slot.
+		if lost > 0 || s.client.window.hasQueue() {
 			slot = spare[rand.IntN(len(spare))]
 		}
 		if err := s.acquire(ctx, slot, 0); !errors.Is(err, ErrNotAcquired) {
@@ -176,6 +178,7 @@ func (s *slotSearch) tryOnArrival(ctx context.Context) error {
 func (s *slotSearch) pollBehindOthers(ctx context.Context) error {
 	joined, mostAhead := time.Now(), 1
 	for pause := s.shortestPause(s.client.slotCallers.aheadOf(s)); !await(ctx, s.turn.done, pause) && ctx.Err() == nil; {
+		s.yield()
 		ahead, err := s.countAhead(ctx)
 		if err != nil {
 			return err
@@ -220,7 +223,7 @@ func (s *slotSearch) spare(ctx context.Context, ahead int) (free []string, other
 	if ahead >= s.slots {
 		return nil, true, nil
 	}
-	found, err := s.list(ctx, &pb.ListRequest{Prefix: s.prefix(), PageSize: maxListPage}, s.waitEnd)
+	found, err := s.list(ctx, &pb.ListRequest{Prefix: s.prefix(), PageSize: slotsPage}, s.waitEnd)
 	if err != nil {
 		return nil, false, err
 	}

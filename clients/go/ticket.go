@@ -85,7 +85,7 @@ func (c *Client) ReleaseTicket(ctx context.Context, ticket string) (released boo
 		return false, err
 	}
 	err = c.operate(ctx, func(ctx context.Context) error {
-		options := callOptions{method: "Release", deadline: deadlineIn(c.timeout), callLimit: c.callLimit}
+		options := callOptions{method: "Release", deadline: deadlineIn(c.timeout)}
 		result, _, err := c.callWithTicket(ctx, t, options, func(ctx context.Context, conn *connection, option grpc.CallOption) (response, error) {
 			return conn.Release(ctx, &pb.ReleaseRequest{Resource: t.Resource, Holder: t.Holder, Token: t.Token}, option)
 		})
@@ -106,7 +106,7 @@ func (c *Client) RenewTicket(ctx context.Context, ticket string) error {
 		return err
 	}
 	return c.operate(ctx, func(ctx context.Context) error {
-		options := callOptions{method: "Renew", deadline: deadlineIn(c.timeout), callLimit: c.callLimit}
+		options := callOptions{method: "Renew", deadline: deadlineIn(c.timeout)}
 		// A new TTL could shorten the lease of a running worker, whose ticket TicketOf has returned.
 		outcome, err := c.sendTicketRenewal(ctx, t, 0, options)
 		if err == nil && outcome.GetRenewed() == nil {

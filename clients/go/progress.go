@@ -1,0 +1,147 @@
+package fencepost
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// A timeout detects a dead node, not a long queue. A client that takes a slow node for a dead one adds to
+// its load: the node executes each copy of a request, followers must forward calls, and each new connection
+// costs a handshake. A node makes progress while it completes calls, that is, returns responses that need
+// the leader. Pings, probes and watches prove nothing, because a node that is cut off from its cluster
+// answers them too.
+//
+// All times in this file count from the router's epoch.
+
+const (
+	// completionWindow is how long a completed call shows that its node is alive.
+	completionWindow = 500 * time.Millisecond
+	// slowFactor times the last gap between completions, or the last queueing delay, is how long the next may take.
+	slowFactor = 4
+	// gapMemory is how long a gap sets the timeout of new work.
+	gapMemory = 10 * time.Second
+	// maxSlowTimeout is how long the progress of a node can extend an attempt.
+	maxSlowTimeout = 5 * time.Second
+	// balancerMemory is how long a connection counts as one to a load balancer.
+	balancerMemory = time.Minute
+)
+
+var errStalled = status.Error(codes.DeadlineExceeded, "the node did not answer in time")
+
+// progress records the calls that a connection or a stream has completed.
+type progress struct {
+	mu          sync.Mutex
+	completedAt time.Duration // 0 before the first
+	// The send times of the newest completed call of new work, and of the newest urgent one.
+	newestWork, newestUrgent time.Duration
+	// A node with slow disks, or one that is short of CPU time, completes its calls in clumps. After a gap
+	// that ended at gapEndedAt, the next clump is due within allowedGap.
+	allowedGap, gapEndedAt time.Duration
+}
+
+// note records a completion. The duration of a call that may have waited for a lock says nothing.
+func (p *progress) note(sentAt, now time.Duration, waits, isUrgent bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	allowed := min(slowFactor*(now-max(sentAt, p.completedAt)), maxSlowTimeout)
+	if !waits && now+allowed >= p.gapEndedAt+p.allowedGap {
+		p.allowedGap, p.gapEndedAt = allowed, now
+	}
+	if p.completedAt = now; isUrgent {
+		p.newestUrgent = max(p.newestUrgent, sentAt)
+	} else {
+		p.newestWork = max(p.newestWork, sentAt)
+	}
+}
+
+// newest returns when the newest completed calls were sent.
+func (p *progress) newest() (work, urgent time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.newestWork, p.newestUrgent
+}
+
+// isCompleting reports whether a call was completed recently, and after a time. For a timeout, that is the
+// start of its attempt: a short lease cannot wait at a node that has failed within the window.
+func (p *progress) isCompleting(after, now time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.completedAt > max(after, now-completionWindow)
+}
+
+// isAlive also allows for clumps. It does not for a waiter, which must reach another node in time.
+func (p *progress) isAlive(after, now time.Duration, waits bool) bool {
+	if p.isCompleting(after, now) {
+		return true
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !waits && p.allowedGap > completionWindow && now < p.gapEndedAt+p.allowedGap
+}
+
+// expiry returns when an attempt times out unless the node completes another call. Each completion restarts
+// its timer, as an acknowledgment restarts the retransmission timer of TCP.
+func (p *progress) expiry(sentAt, timeout time.Duration, isUrgent bool) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	restartedAt, clumpDue := max(sentAt, p.completedAt), p.gapEndedAt+p.allowedGap
+	if isUrgent {
+		clumpDue = min(clumpDue, restartedAt+2*timeout) // Others wait for the lock, also if the node is dead.
+	} else if sentAt-p.gapEndedAt < gapMemory {
+		clumpDue = max(clumpDue, sentAt+p.allowedGap)
+	}
+	return max(restartedAt+timeout, clumpDue)
+}
+
+// isStuck reports whether calls that were sent well after an attempt have overtaken it, which RACK takes for
+// a loss in TCP. It then waits in no queue. Behind a load balancer, its node may be dead.
+func (conn *connection) isStuck(sentAt, timeout time.Duration, isUrgent bool) bool {
+	work, urgent := conn.progress.newest()
+	// Urgent calls also pass new work that only waits for its turn.
+	return work > sentAt+timeout/2 || isUrgent && urgent > sentAt+timeout/2
+}
+
+// sendWhileAlive makes an attempt whose timeout follows the progress of the node. Until then, the request
+// is only queued, and a copy would join the same queue.
+func (conn *connection) sendWhileAlive(ctx context.Context, sentAt, timeout time.Duration, isUrgent bool, send sendFunc) (response, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timer := time.AfterFunc(max(sentAt+timeout-conn.router.now(), time.Millisecond), func() {
+		for ctx.Err() == nil {
+			rest := conn.progress.expiry(sentAt, timeout, isUrgent) - conn.router.now()
+			// A claim or a release cannot wait until a load balancer has been noticed.
+			mayBeElsewhere := isUrgent || conn.responders.areSeveral()
+			if rest <= 0 || mayBeElsewhere && conn.isStuck(sentAt, timeout, isUrgent) {
+				cancel(errStalled)
+			}
+			sleep(ctx, min(rest, timeout/2))
+		}
+	})
+	defer timer.Stop()
+	result, err := send(ctx, conn)
+	if status.Code(err) == codes.Canceled && context.Cause(ctx) == errStalled {
+		err = errStalled
+	}
+	return result, err
+}
+
+// responders notices that different nodes answer on one connection, as they do behind a load balancer.
+type responders struct {
+	lastID    atomic.Uint64
+	changedAt recent
+}
+
+func (r *responders) note(nodeID uint64) {
+	if last := r.lastID.Load(); last != nodeID {
+		if r.lastID.Store(nodeID); last != 0 {
+			r.changedAt.mark()
+		}
+	}
+}
+
+func (r *responders) areSeveral() bool { return r.changedAt.within(balancerMemory) }

@@ -1,0 +1,292 @@
+//go:build go1.26
+
+package fencepost
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	pb "fencepost.invalid/fencepost/fencepostv1"
+)
+
+// keepCalling makes a call every 100 ms, until a time.
+func (f *fake) keepCalling(until time.Duration, call func()) {
+	go func() {
+		for time.Sleep(100 * ms); f.elapsed() < until; time.Sleep(100 * ms) {
+			call()
+		}
+	}()
+}
+
+// keepCompleting makes single calls, which scripts for Inspect and Acquire do not affect.
+func (f *fake) keepCompleting(until time.Duration) {
+	f.keepCalling(until, func() {
+		f.call(context.Background(), callOptions{deadline: deadlineIn(time.Second)}, func(ctx context.Context, conn *connection) (response, error) {
+			return conn.List(ctx, &pb.ListRequest{})
+		})
+	})
+}
+
+// wantNodesOf compares the node of each call of a method.
+func (f *fake) wantNodesOf(method string, want ...int) {
+	f.Helper()
+	var got []int
+	for _, e := range f.calls(method) {
+		got = append(got, e.node)
+	}
+	equal(f, fmt.Sprint(method, got), fmt.Sprint(method, want))
+}
+
+func (f *fake) wantOnlyAt(method string, node int) {
+	f.Helper()
+	for _, e := range f.calls(method) {
+		equal(f, e.node, node)
+	}
+}
+
+func hangFirst(method string) func(*exchange) {
+	return func(e *exchange) {
+		if e.is(method, 1) {
+			e.hang()
+		}
+	}
+}
+
+// retryDelay returns the time between the last two calls of a method.
+func (f *fake) retryDelay(method string) time.Duration {
+	calls := f.calls(method)
+	return calls[len(calls)-1].at - calls[len(calls)-2].at
+}
+
+func TestTimeoutOfNewWorkFollowsTheLastGap(t *testing.T) {
+	for _, c := range []struct{ gap, pause, want time.Duration }{
+		{100 * ms, 0, 1000 * ms}, {600 * ms, 0, 2400 * ms}, {900 * ms, gapMemory - ms, 3600 * ms}, {900 * ms, gapMemory, 1000 * ms},
+	} {
+		simulate(t, on("Inspect", func(e *exchange) { e.delay(map[int]time.Duration{1: c.gap, 2: time.Hour}[e.number]) }), func(f *fake) {
+			equal(f, f.inspectCode(), codes.OK)
+			time.Sleep(c.pause)
+			equal(f, f.inspectCode(), codes.OK)
+			between(f, f.retryDelay("Inspect"), c.want, c.want+minPause)
+		})
+	}
+}
+
+func TestUrgentCallsLeaveANodeThatWasSlowAndIsDead(t *testing.T) {
+	for method, want := range map[string]time.Duration{"Renew": testTTL / 6, "Release": 2 * attemptTimeout} {
+		simulate(t, func(e *exchange) {
+			if hangFirst(method)(e); e.method == "Acquire" || e.method == "Renew" && method != "Renew" {
+				e.delay(450 * ms)
+			} else if e.method == "Inspect" {
+				e.delay(900 * ms)
+			}
+		}, func(f *fake) {
+			f.wantError(f.run(func(context.Context, *Lease) error {
+				equal(f, f.inspectCode(), codes.OK)
+				time.Sleep(300 * ms)
+				return nil
+			}), nil)
+			between(f, f.retryDelay(method), want, want+minPause)
+		})
+	}
+}
+
+func TestWaitDoesNotMakeANodeSeemSlow(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if hangFirst("Inspect")(e); e.method == "Acquire" {
+			e.delay(3 * time.Second)
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		equal(f, f.inspectCode(), codes.OK)
+		between(f, f.retryDelay("Inspect"), attemptTimeout, attemptTimeout+minPause)
+	})
+}
+
+func TestRequestIsNotRepeatedWhileItsNodeCompletesCalls(t *testing.T) {
+	simulate(t, on("Inspect", func(e *exchange) { e.delay(4 * time.Second) }), func(f *fake) {
+		f.keepCompleting(5 * time.Second)
+		equal(f, f.inspectCode(), codes.OK)
+		f.wantNodesOf("Inspect", 1)
+	})
+}
+
+func TestAttemptEndsOneTimeoutAfterTheLastCompletion(t *testing.T) {
+	simulate(t, hangFirst("Inspect"), func(f *fake) {
+		f.keepCompleting(1950 * ms)
+		equal(f, f.inspectCode(), codes.OK)
+		f.wantNodesOf("Inspect", 1, 2)
+		between(f, f.last("Inspect").at, 2900*ms, 2900*ms+minPause)
+	})
+}
+
+func TestStuckNewWorkIsRepeatedAtANodeThatCompletesOtherCalls(t *testing.T) {
+	for isBalancer, want := range map[bool]time.Duration{false: maxSlowTimeout, true: attemptTimeout} {
+		simulate(t, func(e *exchange) {
+			if e.members("node", 1, 2, 3); isBalancer && e.method == "List" {
+				e.header.NodeId = uint64(1 + e.number%2)
+			}
+			hangFirst("Inspect")(e)
+		}, func(f *fake) {
+			f.keepCompleting(6 * time.Second)
+			equal(f, f.inspectCode(), codes.OK)
+			f.wantNodesOf("Inspect", 1, 1)
+			between(f, f.retryDelay("Inspect"), want, want+minPause)
+			equal(f, f.dials.Load(), 3)
+			equal(f, f.windowSize(), maxWindow)
+		})
+	}
+}
+
+// The completed calls may come from the only other node behind a load balancer.
+func TestStuckClaimAndReleaseMoveOnDespiteCompletedCalls(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.is("Renew", 1) || e.is("Release", 1) {
+			e.hang()
+		} else if e.method == "Acquire" {
+			e.grantFromQueue()
+		}
+	}, func(f *fake) {
+		f.keepCompleting(3 * time.Second)
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		between(f, f.retryDelay("Renew"), urgentTimeout, urgentTimeout+minPause)
+		between(f, f.retryDelay("Release"), attemptTimeout, attemptTimeout+minPause)
+	})
+}
+
+func TestConcurrentCallsReportThatThereIsNoLeader(t *testing.T) {
+	simulate(t, on("Inspect", func(e *exchange) {
+		deadline, _ := e.ctx.Deadline()
+		if e.delay(min(2*time.Second, time.Until(deadline)-20*ms)); e.err == nil {
+			e.failFor("NO_LEADER", codes.Unavailable, map[string]string{"effect": "none"})
+		}
+	}), func(f *fake) {
+		var group sync.WaitGroup
+		for range 50 {
+			group.Go(func() { equal(f, f.inspectCode(), codes.Unavailable) })
+		}
+		group.Wait()
+	})
+}
+
+func TestCallsReturnToALeaderThatAnswersLate(t *testing.T) {
+	for delay, want := range map[time.Duration]int{0: 2, 300 * ms: 1} {
+		simulate(t, func(e *exchange) {
+			if hangFirst("Inspect")(e); e.method == "Status" && e.at > 0 {
+				e.delay(delay)
+			}
+		}, func(f *fake) {
+			for range 3 {
+				equal(f, f.inspectCode(), codes.OK)
+				time.Sleep(500 * ms)
+			}
+			equal(f, f.last("Inspect").node, want)
+		})
+	}
+}
+
+func TestRenewalLeavesASlowNodeWithoutMovingOtherCalls(t *testing.T) {
+	simulate(t, hangFirst("Renew"), func(f *fake) {
+		f.keepCompleting(3 * time.Second)
+		f.wantError(f.run(workFor(2800*ms)), nil)
+		f.wantNodesOf("Renew", 1, 2, 1)
+		f.wantOnlyAt("List", 1)
+	})
+}
+
+func TestSilentFollowerCausesNoSearchWhileTheLeaderCompletesCalls(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.members("node", 1, 2, 3); e.method == "Renew" && e.number <= 2 {
+			e.hang()
+		}
+	}, func(f *fake) {
+		f.keepCompleting(3 * time.Second)
+		f.wantError(f.run(workFor(2800*ms)), nil)
+		f.wantNodesOf("Renew", 1, 2, 3)
+		equal(f, f.router.members.askedAt.Load(), nil)
+	})
+}
+
+func TestTimeoutKeepsOnlyAStreamThatCompletesCalls(t *testing.T) {
+	for _, isOnStream := range []bool{true, false} {
+		oneNode.simulate(t, onStreamed("late", func(*exchange) { time.Sleep(7 * time.Second) }), func(f *fake) {
+			f.openStream()
+			if isOnStream {
+				f.keepCalling(8*time.Second, func() { f.run(noWork) })
+			} else {
+				f.keepCompleting(8 * time.Second)
+			}
+			f.wantError(f.Hold(f.Context(), "late", noWork), nil)
+			time.Sleep(4 * time.Second)
+			equal(f, f.stream(1).ended() == never, isOnStream)
+		})
+	}
+}
+
+// slowProbes delays the probes at node 1, where the first Acquire waits for 8 s.
+func slowProbes(delay time.Duration) func(*exchange) {
+	return func(e *exchange) {
+		if e.is("Acquire", 1) {
+			e.delay(8 * time.Second)
+		} else if e.method == "Status" && e.node == 1 && e.at > 0 {
+			e.delay(delay)
+		}
+	}
+}
+
+func TestLateProbeCancelsNoWaiterWhileTheNodeCompletesCalls(t *testing.T) {
+	simulate(t, slowProbes(2*time.Second), func(f *fake) {
+		f.keepCompleting(9 * time.Second)
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		f.wantNodesOf("Acquire", 1)
+	})
+}
+
+func TestWaiterLeavesOnceTheNodeCompletesNoMoreCalls(t *testing.T) {
+	simulate(t, slowProbes(time.Hour), func(f *fake) {
+		f.keepCompleting(1950 * ms)
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		f.wantNodesOf("Acquire", 1, 2)
+		between(f, f.last("Acquire").at, 2500*ms, 2500*ms+minPause)
+	})
+}
+
+func TestCompletedCallsExcuseNoProbeBehindALoadBalancer(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if slowProbes(time.Hour)(e); e.method == "List" {
+			e.header.NodeId = uint64(1 + e.number%2)
+		}
+	}, func(f *fake) {
+		f.keepCompleting(9 * time.Second)
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		f.wantNodesOf("Acquire", 1, 2)
+		between(f, f.last("Acquire").at-probeInterval, urgentTimeout, urgentTimeout+minPause)
+	})
+}
+
+// The completed calls may come from the only other node behind a load balancer.
+func TestProbeWithoutAnAnswerFailsDespiteCompletedCalls(t *testing.T) {
+	simulate(t, slowProbes(time.Hour), func(f *fake) {
+		f.keepCompleting(9 * time.Second)
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		f.wantNodesOf("Acquire", 1, 2)
+		between(f, f.last("Acquire").at-probeInterval, maxSlowTimeout, maxSlowTimeout+minPause)
+	})
+}
+
+func TestWaiterStaysAtANodeThatAnswersItsProbesLate(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.is("Acquire", 1) {
+			e.delay(8 * time.Second)
+		} else if e.method == "Status" && e.at > 0 {
+			e.delay(min(e.at/2, 1500*ms))
+		}
+	}, func(f *fake) {
+		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+		f.wantNodesOf("Acquire", 1)
+	})
+}
