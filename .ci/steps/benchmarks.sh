@@ -34,8 +34,9 @@ step_overload_benchmark() {
     CGO_ENABLED=0 go -C benches/overload/clients vet .
     CGO_ENABLED=0 go -C benches/overload/clients test -vet=off .
     FENCEPOST_TEST_BINARY="$(debug_binary)" MILLICORES=1000 BURST=500 CALLS=800 benches/overload/run
-    CGO_ENABLED=0 go -C clients/go/examples build -o "$PWD/target/clients/go/driver" "$(go -C clients/go list -m)/driver"
-    FENCEPOST_TEST_BINARY="$(debug_binary)" MILLICORES=250 WORKERS=30 CLIENTS=3 benches/overload/run recovery go/free/freeze-5
+    CGO_ENABLED=0 go -C clients/go/examples build -o "$PWD/target/overload-drivers/go/driver" "$(go -C clients/go list -m)/driver"
+    FENCEPOST_TEST_BINARY="$(debug_binary)" DRIVERS=target/overload-drivers MILLICORES=250 WORKERS=30 CLIENTS=3 \
+        benches/overload/run recovery go/free/freeze-5
 }
 
 # Runs three rounds of benches/login.

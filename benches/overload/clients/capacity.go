@@ -19,7 +19,8 @@ var (
 	workers       = flag.Int("workers", 250, "concurrent holds while the capacity is measured")
 )
 
-const capacityWarmUp, capacitySpan = 3 * time.Second, 5 * time.Second
+// The workers start one by one during capacityRamp, which is a part of the warm-up.
+const capacityRamp, capacityWarmUp, capacitySpan = 2 * time.Second, 3 * time.Second, 5 * time.Second
 
 // capacity returns the holds per second that the cluster can serve. If several runs measure it together, the first result counts.
 func capacity(clients []holder, k kind) int {
@@ -53,6 +54,7 @@ func measureCapacity(clients []holder, k kind) int {
 	from := time.Now().Add(capacityWarmUp)
 	until := from.Add(capacitySpan)
 	for range *workers {
+		time.Sleep(capacityRamp / time.Duration(*workers))
 		running.Go(func() {
 			for time.Now().Before(until) {
 				clients[turn.Add(1)%int64(len(clients))].hold(k.request(time.Now()), func(err error) {

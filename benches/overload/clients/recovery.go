@@ -80,7 +80,8 @@ func recovery() {
 func startClients(lost func()) []holder {
 	clients := make([]holder, *count)
 	var started sync.WaitGroup
-	const lanes = 8 // More would overload the nodes with handshakes.
+	// A client opens connections and streams during its first holds. If all did so together, they would overload the nodes.
+	const lanes, firstHolds = 8, 2
 	for lane := range lanes {
 		started.Go(func() {
 			for n := lane; n < len(clients); n += lanes {
@@ -90,6 +91,9 @@ func startClients(lost func()) []holder {
 					clients[n] = startDriver(strings.Fields(*system))
 				}
 				check(clients[n].keep(fmt.Sprint("busy/held/", n), longTTL, lost))
+				for range firstHolds {
+					clients[n].hold(kinds["free"].request(time.Now()), check)
+				}
 			}
 		})
 	}
