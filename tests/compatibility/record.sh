@@ -52,6 +52,11 @@ fi
 if [[ $("$binary" hold --help) == *--exclusive* ]]; then
     ./record-shared-lock.sh "$binary" "$network.4" "$work/record/shared-lock.json"
 fi
+# Releases before 0.1.9 have no fenced login. The same options as in tests/integrations/login/test_releases.py.
+if "$binary" guard login --help &>/dev/null; then
+    "$binary" guard sql --dialect postgres --guard-table fencing_marks --login nightly --issuer dev --member-of app \
+        >"$work/record/login.sql"
+fi
 
 tests=(interface::)
 # The first release has no access control, and its nodes do not talk to later ones.

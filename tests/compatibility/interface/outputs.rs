@@ -306,6 +306,20 @@ fn shared_locks_keep_their_fields() {
 }
 
 #[test]
+fn nested_holds_keep_their_fields() {
+    let mut session = Session::start(shell(), "");
+    let program = session.shell.command("").get_program().to_owned();
+    let program = shlex::try_quote(program.to_str().unwrap()).unwrap();
+    let line = format!("hold a -- {program} hold b -- printenv FENCEPOST_ALL_LEASES");
+    let leases = parse(&session.shell.text(&line));
+    for lease in leases.as_array().unwrap() {
+        let subject = format!("lease of {}", lease["resource"].as_str().unwrap());
+        session.offered.add_json(&subject, lease);
+    }
+    assert_nothing_vanished("json-nested-holds.txt", &session.offered);
+}
+
+#[test]
 fn tickets_keep_their_fields() {
     let mut session = Session::start(shell(), "");
     let token = &session.shell.json("acquire a -H anna --ttl 1h")["token"];

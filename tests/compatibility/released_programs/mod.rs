@@ -4,6 +4,7 @@ mod install;
 mod v_0fe82ac;
 mod v_1d1e29c;
 mod v_eb3ddfb;
+mod v_f4fc8f9;
 
 use sha2::{Digest as _, Sha256};
 
