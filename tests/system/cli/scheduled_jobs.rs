@@ -200,8 +200,17 @@ async fn the_guide_retries_a_failed_job_inside_the_hold() {
     let ending = "-- sh retry.sh ./run-report";
     assert_eq!(run_recipe_twice(ending, FAILS_ONCE).await, ([0, 0], 2));
     assert_eq!(run_recipe_twice(ending, "exit 7").await, ([7, 0], 3));
-    let is_stopped = "kill $PPID; exit 7";
-    assert_eq!(run_recipe_twice(ending, is_stopped).await, ([1, 0], 1));
+    for signal in ["TERM", "QUIT"] {
+        let is_stopped = format!("kill -{signal} $PPID; exit 7");
+        assert_eq!(run_recipe_twice(ending, &is_stopped).await, ([1, 0], 1));
+    }
+}
+
+#[tokio::test]
+async fn the_retry_script_survives_the_signals_that_are_meant_for_the_job() {
+    let job = format!("trap : USR1 USR2; kill -USR1 0; kill -USR2 0; {FAILS_ONCE}");
+    let result = run_recipe_twice("-- sh retry.sh ./run-report", &job).await;
+    assert_eq!(result, ([0, 0], 2));
 }
 
 #[tokio::test]
