@@ -12,12 +12,16 @@ use sqlx::{AssertSqlSafe, MySql, MySqlConnection, Row as _};
 use crate::sql::{MarksTable, SqlError, comparison};
 
 use super::{
+    error_number,
     marks::{hex_literal, raise_or_fail, rows_affected, unless_refused},
     snapshots::WITH_SNAPSHOT_ISOLATION,
 };
 
 /// The marks of one statement. With the longest names, a message stays below 4 MB, and by default servers accept 16 MB.
 const MARKS_MAX: usize = 1_000;
+
+/// The table has no primary key, which the read of a group names in a hint. Single marks need none.
+const ER_KEY_DOES_NOT_EXIST: u16 = 1176;
 
 const SAVEPOINT: &str = "SAVEPOINT fencepost_group";
 
@@ -33,7 +37,10 @@ pub(super) async fn raise(
     marks: &MarksTable,
     group: &[&Sequencer],
 ) -> Result<bool, SqlError> {
-    let snapshot = lock_and_read(connection, marks, group).await?;
+    let snapshot = match lock_and_read(connection, marks, group).await {
+        Err(error) if error_number(&error) == Some(ER_KEY_DOES_NOT_EXIST) => return Ok(false),
+        snapshot => snapshot?,
+    };
     let row = |sequencer: &&Sequencer| {
         // A missing row is newer than the snapshot.
         let admissions = snapshot.get(sequencer.resource.as_str().as_bytes())?;

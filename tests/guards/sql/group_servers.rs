@@ -37,6 +37,7 @@ mod mysql {
     super::on_database!(an_old_snapshot_is_refused, MySql, new);
     super::on_database!(a_large_group_locks_no_other_mark, MySql, new);
     super::on_database!(a_changed_row_is_no_proof_of_admission, MySql, new);
+    super::on_database!(a_group_needs_no_primary_key, MySql, new);
 
     #[tokio::test]
     async fn a_group_takes_two_round_trips() {
@@ -183,6 +184,17 @@ async fn a_changed_row_is_no_proof_of_admission(database: Database<MySql>) {
         assert_eq!(tokens::<MySql>(&mut connection).await, [6, 6]);
         database.run("DROP TABLE fencing_marks").await;
     }
+}
+
+async fn a_group_needs_no_primary_key(database: Database<MySql>) {
+    let (guard, mut connection) = (database.marks(rules()).await, database.connect().await);
+    let change = "ALTER TABLE fencing_marks DROP PRIMARY KEY, ADD UNIQUE (resource)";
+    database.run(change).await;
+    let valid = group(&[("a", 6), ("b", 6)]);
+    present(&guard, &mut connection, &valid).await.unwrap();
+    let refused = present(&guard, &mut connection, &group(&[("a", 7), ("b", 5)])).await;
+    assert_eq!(refused, Err(("b".to_owned(), stale(5, 6))));
+    assert_eq!(tokens::<MySql>(&mut connection).await, [6, 6]);
 }
 
 /// The iterator that selects the sequencers of held locks does not keep a task from being spawned.
