@@ -1,4 +1,4 @@
-//! Finds the entries of an access file that can never have an effect. They are no errors, because releases accept them.
+//! Finds the entries of an access file that lack the effect that they suggest. They are no errors, because releases accept them.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -81,6 +81,10 @@ pub(super) fn about_rights(caller: &Caller) -> Vec<String> {
             } else if including.any(|other| granted.contains(other)) {
                 warnings.push(format!(
                     "{key} has {entry:?}, which the caller's other rights include"
+                ));
+            } else if entry.ends_with([':', '-', '_']) {
+                warnings.push(format!(
+                    "{key} has {entry:?}, which matches only this exact name: a prefix must end in `/`"
                 ));
             }
             granted.insert(entry);
