@@ -240,6 +240,36 @@ async fn each_certificate_of_the_directory_is_reported() {
 }
 
 #[tokio::test]
+async fn a_file_that_a_check_cannot_read_is_a_warning() {
+    let parent = scratch::in_memory();
+    run(parent.path(), INIT, 0).await;
+    let steps = [
+        (
+            "echo damaged >a.test.tar; fencepost cluster bundle",
+            0,
+            "a.test.tar is not a complete bundle",
+        ),
+        (
+            "echo damaged >billing.pem; fencepost cluster bundle",
+            0,
+            "billing.pem: it contains no certificate",
+        ),
+    ];
+    expect(parent.path(), "cd prod", &steps).await;
+}
+
+#[tokio::test]
+async fn a_changed_list_of_hosts_leads_to_the_steps_for_resizing() {
+    let parent = scratch::in_memory();
+    run(parent.path(), INIT, 0).await;
+    for option in ["--add", "--remove"] {
+        let command = format!("cluster bundle --dir prod {option} d.test");
+        let printed = run(parent.path(), &command, 0).await.stdout;
+        assert!(printed.contains("docs/upgrading.md"), "{printed}");
+    }
+}
+
+#[tokio::test]
 async fn mistakes_with_the_directory_are_named() {
     let parent = scratch::in_memory();
     let start = format!("rm -rf prod; fencepost {INIT} >/dev/null; cd prod");

@@ -111,6 +111,19 @@ async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
     ];
     expect(path, "", &steps).await;
     assert_eq!(run(path, STATUS).await.code, Some(0));
+    a_file_that_cannot_be_compared_is_a_warning(path).await;
+}
+
+/// The node reads the directory's own access file, so this damages a copy.
+async fn a_file_that_cannot_be_compared_is_a_warning(directory: &Path) {
+    let start = "mkdir -p copy; cp *.toml *.pem app.env cluster-id copy; cd copy";
+    let broken_access = format!("echo '[app' >>access.toml; fencepost {STATUS}");
+    let broken_variables = format!("printf '\\377' >>app.env; fencepost {STATUS}");
+    let cases = [
+        (&*broken_access, 0, "this directory: ./access.toml: "),
+        (&broken_variables, 0, "app.env cannot be read"),
+    ];
+    expect(directory, start, &cases).await;
 }
 
 #[tokio::test]

@@ -107,21 +107,21 @@ async fn call_from(
         _ => (false, false),
     };
     let client = caller.client.clone();
-    let result = call(command, caller, directory.access_file_hash()).await;
+    let result = call(command, caller, Some(directory.access_file_hash())).await;
     let Some(cluster) = client.cluster_id() else {
         return result;
     };
     let mut mismatches = Vec::from_iter(directory.check_cluster(cluster));
+    let mut advice = Vec::new();
     if is_status {
         mismatches.extend(directory.check_app_pin());
+        advice.extend(directory.warn_of_unread_pin());
+        advice.extend(directory.warn_of_forming(cluster));
     }
     let verdict = match is_strict && !mismatches.is_empty() {
         true => Err(exit::Failure::silent(exit::REFUSED)),
         false => Ok(()),
     };
-    let advice = is_status
-        .then(|| directory.warn_of_forming(cluster))
-        .flatten();
     crate::output::console::warn(mismatches.into_iter().chain(advice))?;
     result.and(verdict)
 }
@@ -129,7 +129,7 @@ async fn call_from(
 async fn call(
     command: ClusterCommand,
     caller: Caller,
-    access_file_hash: Option<u64>,
+    access_file_hash: Option<Result<u64, String>>,
 ) -> exit::CommandResult {
     match command {
         ClusterCommand::Status(args) => status::run(args, caller, access_file_hash).await,

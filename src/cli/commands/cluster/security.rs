@@ -8,10 +8,10 @@ use time::OffsetDateTime;
 
 use crate::text::time::utc;
 
-/// `access_file_hash` is that of the cluster's directory, if the command has one.
+/// `access_file_hash` is that of the cluster's directory, or the error of that file. It is `None` without a directory.
 pub(super) fn warnings(
     nodes: &BTreeMap<u64, NodeReport>,
-    access_file_hash: Option<u64>,
+    access_file_hash: Option<Result<u64, String>>,
 ) -> Vec<String> {
     let now = OffsetDateTime::now_utc().unix_timestamp().unsigned_abs();
     let expiring = nodes.iter().filter_map(|(id, node)| {
@@ -24,8 +24,13 @@ pub(super) fn warnings(
             )
         })
     });
+    let own = access_file_hash.transpose();
+    let unread = own.as_ref().err().map(|why| {
+        format!("the nodes were not compared with the access file of this directory: {why}")
+    });
     expiring
-        .chain(compare_access_files(nodes, access_file_hash))
+        .chain(unread)
+        .chain(compare_access_files(nodes, own.ok().flatten()))
         .collect()
 }
 

@@ -37,7 +37,7 @@ pub(super) struct Args {
 pub(super) async fn run(
     args: Args,
     caller: Caller,
-    access_file_hash: Option<u64>,
+    access_file_hash: Option<Result<u64, String>>,
 ) -> exit::CommandResult {
     let health = health::check(&caller.client).await;
     let health = health.map_err(|error| caller.report_error(&error, &NextStep::none()))?;

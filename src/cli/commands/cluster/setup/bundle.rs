@@ -9,6 +9,7 @@ use fencepost_server::config::{Config, Sources};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 use crate::os::unit::CONFIG_DIR;
+use crate::output::console;
 use crate::output::exit::{Failure, USAGE};
 
 // The paths are relative to `CONFIG_DIR`.
@@ -53,6 +54,18 @@ pub(super) struct Bundle {
 }
 
 impl Bundle {
+    /// Reads the bundle that a new one is compared with, if there is one. Warns if it is unreadable.
+    pub(super) fn read_earlier(path: &Path) -> io::Result<Option<Self>> {
+        match path.exists().then(|| Self::read(path)).transpose() {
+            Ok(earlier) => Ok(earlier),
+            Err(failure) => {
+                let why = failure.message();
+                let warning = format!("the new bundle is not compared with the last one: {why}");
+                console::warn([warning]).map(|()| None)
+            }
+        }
+    }
+
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let fail = |why: String| {
             Failure::new(USAGE, format_args!("{} {why}", path.display()))

@@ -74,10 +74,10 @@ impl Directory {
         }
     }
 
-    /// Identifies the contents of the access file as nodes do, if it is valid.
-    pub(crate) fn access_file_hash(&self) -> Option<u64> {
+    /// Identifies the contents of the access file as nodes do, or says why it is invalid.
+    pub(crate) fn access_file_hash(&self) -> Result<u64, String> {
         let rules = AccessRules::read(&self.path.join("access.toml"));
-        rules.ok().map(|rules| rules.file_hash())
+        rules.map(|rules| rules.file_hash())
     }
 
     pub(super) fn peer_name(&self) -> Result<Name, Failure> {

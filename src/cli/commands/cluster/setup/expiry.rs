@@ -4,7 +4,7 @@ use std::path::Path;
 
 use time::OffsetDateTime;
 
-use super::directory::file_names;
+use super::directory::{file_names, read_text};
 use crate::certificates::files::read_certificates;
 use crate::certificates::validity::{CaValidity, find_ca};
 use crate::output::exit::Failure;
@@ -21,9 +21,14 @@ pub(super) fn report(path: &Path, now: OffsetDateTime) -> Result<(String, Vec<St
     let current_ca = find_ca(&of_operator, &trusted);
     let (mut rows, mut warnings) = (Vec::new(), Vec::new());
     for name in file_names(path, &[".pem", ".crt"])? {
-        // The others are keys.
-        let Ok(all) = read_certificates(&path.join(&name)) else {
-            continue;
+        let file = path.join(&name);
+        let all = match read_certificates(&file) {
+            Ok(all) => all,
+            Err(_) if read_text(&file).is_ok_and(|text| text.contains(" KEY-----")) => continue,
+            Err(failure) => {
+                warnings.push(format!("a file is not checked: {}", failure.message()));
+                continue;
+            }
         };
         // Each CA counts by itself. In any other file, intermediate CAs follow the certificate.
         for sent in all.chunks(if name == CA { 1 } else { all.len() }) {
@@ -42,7 +47,7 @@ pub(super) fn report(path: &Path, now: OffsetDateTime) -> Result<(String, Vec<St
             if let Some(problem) = problem.or(cas.warning(&certificate, now))
                 && !certificate.is_ca()
             {
-                warnings.push(format!("{}: {problem}", path.join(&name).display()));
+                warnings.push(format!("{}: {problem}", file.display()));
             }
             let row = [name.clone(), validity.unwrap_or_else(|problem| problem)];
             rows.push((certificate.validity().not_after, row));

@@ -147,7 +147,7 @@ fn merge(new: &Bundle) -> Result<Bundle, Failure> {
         Failure::new(REFUSED, message)
             .hint("Nothing has changed. --force replaces the installed files, and with --dry-run shows how.")
     };
-    let last = Bundle::read(&installed_path(LAST_BUNDLE)).ok();
+    let last = Bundle::read_earlier(&installed_path(LAST_BUNDLE))?;
     if let Some(misfit) = last.as_ref().and_then(|last| find_misfit(last, new)) {
         return Err(refuse(&misfit));
     }

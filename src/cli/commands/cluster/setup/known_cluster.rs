@@ -97,6 +97,14 @@ impl Directory {
         ))
     }
 
+    /// Returns a warning if [`Self::check_app_pin`] cannot read its file.
+    pub(crate) fn warn_of_unread_pin(&self) -> Option<String> {
+        let path = self.path.join("app.env");
+        let failure = read_text(&path).err().filter(|_| path.exists())?;
+        let why = failure.message();
+        Some(format!("the pin of the applications is not checked: {why}"))
+    }
+
     /// Returns a warning if the bundles in this directory could form a second cluster beside the running `cluster`.
     pub(crate) fn warn_of_forming(&self, cluster: ClusterId) -> Option<String> {
         if !are_founders(self.nodes.keys().copied().map(u64::from)) {

@@ -174,7 +174,7 @@ pub(super) fn bundle(args: &BundleArgs, path: &Path) -> exit::CommandResult {
     };
     writeln!(console::stdout(OutputFormat::Human), "app.env {pin}.")?;
     if !args.add.is_empty() || !args.remove.is_empty() {
-        let advice = "The members of the cluster have not changed: see \"At another address\" in docs/repairing-a-cluster.md.";
+        let advice = "The members of the cluster have not changed: see \"Upgrading and resizing\" in docs/upgrading.md.";
         writeln!(console::stdout(OutputFormat::Human), "{advice}")?;
     }
     Ok(())
@@ -299,9 +299,7 @@ fn update(directory: &Directory, renew: bool, days: i64) -> exit::CommandResult 
 }
 
 fn check_same_issuer(file: &Path, new: &Bundle) -> exit::CommandResult {
-    let old = Bundle::read(file)
-        .ok()
-        .and_then(|old| old.setting("issuer"));
+    let old = Bundle::read_earlier(file)?.and_then(|old| old.setting("issuer"));
     match old.filter(|old| Some(old) != new.setting("issuer").as_ref()) {
         Some(old) => Err(Failure::new(
             USAGE,
