@@ -154,5 +154,8 @@ async fn the_message_after_a_stall_names_the_failed_renewal_first() {
     })
     .await;
     running.signal(Signal::CONT);
-    assert_failure_precedes_advice(&expect_code(running, 124));
+    let printed = expect_code(running, 124);
+    assert_failure_precedes_advice(&printed);
+    assert!(printed.contains("was stalled for"), "{printed}");
+    assert_eq!(printed.matches("A longer").count(), 1, "{printed}");
 }

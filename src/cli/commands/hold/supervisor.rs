@@ -37,6 +37,9 @@ pub(super) struct LeaseTimes {
 impl LeaseTimes {
     /// The advice stays on the line of the reason, because schedulers may show only the last line.
     fn with_advice(self, reason: impl Display) -> String {
+        // After a stall, the library's message has its own advice, which lacks the figures.
+        let reason = reason.to_string();
+        let reason = reason.trim_end_matches(". A longer TTL outlasts such a stall");
         let ttl = duration::human(self.ttl);
         // An outage can begin just before a renewal, which is due after a third of the TTL.
         let outage = duration::human((self.ttl * 2 / 3).saturating_sub(self.grace));
