@@ -45,7 +45,7 @@ pub(super) struct Layout {
     pub(super) members: Vec<MemberAddresses>,
     /// The cluster existed before.
     pub(super) is_existing: bool,
-    /// The default ports were busy, so the cluster uses others.
+    /// The default ports were busy, so clients must use others. Never with `--listen`, which is their address.
     pub(super) has_other_ports: bool,
     /// Replaces the client address of node 1, for this run only.
     pub(super) listen: Option<ListenAddress>,
@@ -60,6 +60,8 @@ pub(super) type IsFree<'p> = &'p dyn Fn(SocketAddr) -> bool;
 pub(super) struct LayoutOptions {
     pub(super) nodes: Option<usize>,
     pub(super) port: Option<u16>,
+    /// `--listen` replaces the client address of node 1.
+    pub(super) has_listen: bool,
 }
 
 impl Layout {
@@ -103,7 +105,7 @@ impl Layout {
             directory: directory.to_owned(),
             members,
             is_existing,
-            has_other_ports,
+            has_other_ports: has_other_ports && !options.has_listen,
             listen: None,
             _lock: lock,
         })
@@ -204,9 +206,10 @@ fn load_members(
     if let Some(port) = options.port.filter(|port| *port != first) {
         return Err(differs(format!("port {first}"), "--port", port.into()));
     }
+    let is_replaced = |address: SocketAddr| options.has_listen && address.port() == first;
     refuse_used_ports(
         &members,
-        is_free,
+        &|address| is_replaced(address) || is_free(address),
         "the nodes of this cluster need this address; stop the other process",
     )?;
     Ok(members)
@@ -333,6 +336,7 @@ mod tests {
         LayoutOptions {
             nodes: Some(nodes),
             port: None,
+            has_listen: false,
         }
     }
 
@@ -398,6 +402,21 @@ mod tests {
     }
 
     #[test]
+    fn with_listen_a_busy_default_port_is_not_blamed() {
+        let options = LayoutOptions {
+            has_listen: true,
+            ..LayoutOptions::default()
+        };
+        let is_free = |address: SocketAddr| address.port() != FIRST_PORT;
+        let [new, existing] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        drop(open(&existing, nodes(3)).unwrap());
+        for directory in [new, existing] {
+            let layout = Layout::open(directory.path(), options, &is_free).unwrap();
+            assert!(!layout.has_other_ports);
+        }
+    }
+
+    #[test]
     fn a_new_cluster_avoids_busy_ports() {
         let directory = tempfile::tempdir().unwrap();
         let usual = |address: SocketAddr| address.port() != 7302;
@@ -408,6 +427,7 @@ mod tests {
         let options = LayoutOptions {
             nodes: None,
             port: Some(7100),
+            has_listen: false,
         };
         let refused = message(Layout::open(directory.path(), options, &usual));
         assert!(refused.contains("127.0.0.1:7302 is in use"), "{refused}");
@@ -442,6 +462,7 @@ mod tests {
         let options = LayoutOptions {
             nodes: None,
             port: None,
+            has_listen: false,
         };
         let mut layout = Layout::open(directory.path(), options, &|_| true).unwrap();
         for (port, is_accepted) in [(7101, false), (7200, false), (7100, true), (8000, true)] {

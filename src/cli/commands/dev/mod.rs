@@ -115,6 +115,7 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
     let options = LayoutOptions {
         nodes: args.nodes,
         port: args.port,
+        has_listen: args.listen.is_some(),
     };
     // A secured cluster stays one, also without the option.
     let is_secured = args.tls || Security::exists(directory);
