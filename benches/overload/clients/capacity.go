@@ -31,7 +31,7 @@ func capacity(clients []holder, k kind) int {
 	defer file.Close()
 	stored := func() int { return findCapacity(string(must(os.ReadFile(*capacityFile))), *capacityKey) }
 	if stored() == 0 {
-		must(fmt.Fprintln(file, *capacityKey, measureCapacity(clients, k)))
+		must(fmt.Fprintln(file, *capacityKey, bestOf(func() int { return measureCapacity(clients, k) })))
 	}
 	return stored()
 }
@@ -44,6 +44,17 @@ func findCapacity(text, key string) int {
 		}
 	}
 	return 0
+}
+
+// bestOf repeats a measurement until it improves by less than a tenth. A new JVM or a busy machine can halve the first one.
+func bestOf(measure func() int) int {
+	for best := measure(); ; {
+		next := measure()
+		if 10*next < 11*best {
+			return max(best, next)
+		}
+		best = next
+	}
 }
 
 // measureCapacity runs a closed loop: each worker starts a hold when its previous one has ended.

@@ -11,3 +11,14 @@ func TestTheFirstCapacityWithTheWholeKeyCounts(t *testing.T) {
 		t.Errorf("an unknown key gave %d", got)
 	}
 }
+
+func TestTheMeasurementRepeatsUntilItStopsImproving(t *testing.T) {
+	results := []int{100, 200, 220, 210, 900}
+	got := bestOf(func() (next int) {
+		next, results = results[0], results[1:]
+		return next
+	})
+	if got != 220 {
+		t.Errorf("got %d", got)
+	}
+}
