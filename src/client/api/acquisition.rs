@@ -144,7 +144,7 @@ impl Client {
         request: &mut AcquireRequest,
         attempts: &mut Attempts,
     ) -> Result<(), Error> {
-        attempts.tried.clear();
+        attempts.round.forget_tried();
         let mut inspect = self.state.attempts_within::<Inspect>(attempts);
         let resource = request.resource.to_string();
         self.state

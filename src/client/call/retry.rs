@@ -50,7 +50,7 @@ impl ClientState {
         let mut room = None;
         loop {
             self.verify(attempts).await?;
-            if attempts.needs_budget && attempts.is_new_work() {
+            if attempts.needs_budget() {
                 // This and the wait for room are rare, and should not enlarge the future of each call.
                 Box::pin(self.take_retry(attempts)).await?;
             }
@@ -98,16 +98,14 @@ impl ClientState {
                 }
                 Err(error) => {
                     let now = self.clock.now();
-                    attempts.record_duration(&error, now.since(sent), timeout);
-                    attempts.record_wait(&error.cause, sent, now);
-                    attempts.record_cost(&error, now);
+                    attempts.record_timing(&error, timeout, sent, now);
                     self.record_failure(&address, &error, sent, now);
                     if let Some(kind) = attempts.record_failure(address, error) {
                         return Err(self.error(attempts, kind));
                     }
                 }
             }
-            if attempts.must_back_off() {
+            if attempts.round.must_back_off() {
                 self.back_off(attempts).await?;
             }
         }
@@ -130,7 +128,7 @@ impl ClientState {
             self.warn_if_due(attempts, now);
             tokio::time::sleep(pause).await;
         }
-        attempts.needs_budget = false;
+        attempts.record_payment();
         Ok(())
     }
 
@@ -264,15 +262,15 @@ impl ClientState {
     /// The node for the next attempt, and the pace there. After a follower has reported overload, another node comes first.
     /// After the leader has, a follower could only forward the call to it. But an urgent call leaves a leader that completes nothing.
     fn next_node(&self, attempts: &mut Attempts, now: BootInstant) -> Option<(Address, Pace)> {
+        let recalled_by = attempts.round.take_recall();
         let view = self.view();
         let must_leave = |node: &&Address| {
             view.router.leader() != Some(node)
                 || !(attempts.is_new_work() || view.slow_nodes.is_completing(node, now))
         };
-        let avoided = attempts.overloaded_node.as_ref().filter(must_leave);
-        let recalled_by = attempts.recalled_by.take();
-        let address =
-            recalled_by.or_else(|| next_avoiding(&view.router, &attempts.tried, avoided, now))?;
+        let avoided = attempts.round.overloaded_node().filter(must_leave);
+        let address = recalled_by
+            .or_else(|| next_avoiding(&view.router, attempts.round.tried(), avoided, now))?;
         let pace = match attempts.is_new_work() {
             true => view.slow_nodes.pace(&address, now),
             false => Pace::default(),

@@ -289,7 +289,8 @@ impl Resume {
             let Some(Cause::Unsupported { address, .. }) = error.last_cause().cloned() else {
                 return Err(error);
             };
-            let untried = state.view().router.next(&attempts.tried, self.client.now());
+            let tried = attempts.round.tried();
+            let untried = state.view().router.next(tried, self.client.now());
             let has_timed_out = *error.kind() != ErrorKind::BadAnswer;
             if attempts.outcome_unknown && !has_timed_out {
                 continue;

@@ -222,7 +222,8 @@ impl Watcher {
                 return Err(self.state.timeout_error(&self.attempts));
             }
             // All nodes send the same events, so the watch avoids the leader.
-            let next = self.state.view().router.next_any(&self.attempts.tried, now);
+            let tried = self.attempts.round.tried();
+            let next = self.state.view().router.next_any(tried, now);
             let Some(address) = next else {
                 let delay = self.count_failure().min(self.attempts.remaining(now));
                 tokio::time::sleep(delay).await;

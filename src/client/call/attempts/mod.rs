@@ -1,4 +1,15 @@
-//! The state of one call over all of its attempts: deadline, nodes tried, last failure.
+//! The state of one call over all of its attempts. It does no I/O, and callers pass the time.
+//!
+//! [`Attempts`] itself answers the question on which safety depends: may the call have had an effect? Each other question
+//! has its own part, and no part knows another.
+//!
+//! | part | question |
+//! |---|---|
+//! | [`timeouts`] | How long may the call and its next attempt take? |
+//! | [`round`] | Which nodes are left to try, and must the call back off first? |
+//! | [`retry_cost`] | Does the next attempt need the retry budget? |
+//! | [`causes`] | Which failure does the error report? |
+//! | [`outage_warning`] | Should a waiting call log that the cluster is down? |
 
 mod causes;
 mod outage_warning;
@@ -6,16 +17,18 @@ mod retry_cost;
 mod round;
 mod timeouts;
 
+use std::time::Duration;
+
+use self::causes::Causes;
+use self::outage_warning::OutageWarning;
+use self::retry_cost::RetryCost;
+use self::round::{NodeStatus, Round};
+use self::timeouts::Timeouts;
 use crate::base::address::Address;
 use crate::base::backoff::BackoffReason;
 use crate::base::clock::BootInstant;
 use crate::base::error::{Cause, Error, ErrorKind, NextStep};
 use crate::transport::method::RetryPolicy;
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// A node that is silent for this long is slow, and its earlier refusal of a TLS connection no longer counts.
-const REFUSAL_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// A healthy node may end a waiting call of this age, to see whether its process still runs.
 pub(crate) const RECALL_AGE_MIN: Duration = Duration::from_secs(1);
@@ -29,45 +42,26 @@ pub(crate) struct AttemptError {
     pub(crate) next: NextStep,
 }
 
+/// Invariant: until a response arrives, a write has certainly had no effect unless `is_in_flight` or `outcome_unknown` is
+/// set. A dropped acquire relies on this when it skips its withdrawal.
 #[derive(Debug)]
 pub(crate) struct Attempts {
     pub(crate) operation: &'static str,
     retry_policy: RetryPolicy,
-    started: BootInstant,
-    deadline: BootInstant,
-    /// The limit for the timeout of the first attempt.
-    patience: Duration,
-    is_new_work: bool,
-    /// The next attempt needs a retry from the budget.
-    pub(crate) needs_budget: bool,
-    has_skipped_budget: bool,
-    first_failure: Option<BootInstant>,
+    /// Fixed before the first attempt. [`is_new_work`](Self::is_new_work) says whether it still applies.
+    began_as_new_work: bool,
+    /// The number of attempts that have begun, including one in flight. It only grows.
     pub(crate) count: u32,
-    /// Attempts that timed out. Each doubles the timeout of the next one.
-    unanswered: u32,
-    pub(crate) rounds: u32,
-    pub(crate) tried: Vec<Address>,
-    /// The node that reported overload in the last round. The next round prefers another node, unless this is the leader.
-    pub(crate) overloaded_node: Option<Address>,
-    /// The node that has recalled the last attempt, and gets the next one.
-    pub(crate) recalled_by: Option<Address>,
-    /// An attempt may have taken effect. No later failure resets this.
-    pub(crate) outcome_unknown: bool,
-    /// An attempt waits for its response.
+    /// An attempt of the retry loop waits for its response. This stays set if the future of the call is dropped meanwhile.
     pub(crate) is_in_flight: bool,
-    /// The most specific recent failure, and the round in which it happened.
-    cause: Option<(u32, Cause)>,
-    /// The nodes whose last answer was to refuse a TLS connection, and why.
-    tls_refusals: BTreeMap<Address, Cause>,
-    backoff: Option<BackoffReason>,
-    /// The last round has ended with overload, and no attempt has failed since.
-    was_overloaded: bool,
-    /// When the wait in the queue ends, if the call waits.
-    wait_deadline: Option<BootInstant>,
-    /// When the last round ended, and since when all rounds have failed.
-    last_round: BootInstant,
-    failing_since: BootInstant,
-    next_warning: BootInstant,
+    /// A failed attempt, or an earlier call with the same request id, may have taken effect. No later failure resets this,
+    /// and it is never set for a read.
+    pub(crate) outcome_unknown: bool,
+    timeouts: Timeouts,
+    pub(crate) round: Round,
+    retry_cost: RetryCost,
+    causes: Causes,
+    outage_warning: OutageWarning,
 }
 
 impl Attempts {
@@ -80,41 +74,107 @@ impl Attempts {
         Self {
             operation,
             retry_policy,
-            started: now,
-            deadline: now.plus(timeout),
-            patience: Duration::MAX,
-            is_new_work: false,
-            needs_budget: false,
-            has_skipped_budget: false,
-            first_failure: None,
+            began_as_new_work: false,
             count: 0,
-            unanswered: 0,
-            rounds: 0,
-            tried: Vec::new(),
-            overloaded_node: None,
-            recalled_by: None,
-            outcome_unknown: false,
             is_in_flight: false,
-            cause: None,
-            tls_refusals: BTreeMap::new(),
-            backoff: None,
-            was_overloaded: false,
-            wait_deadline: None,
-            last_round: now,
-            failing_since: now,
-            next_warning: now,
+            outcome_unknown: false,
+            timeouts: Timeouts::new(now, timeout),
+            round: Round::default(),
+            retry_cost: RetryCost::default(),
+            causes: Causes::default(),
+            outage_warning: OutageWarning::new(now),
         }
     }
 
+    /// Allows the call to wait in the queue for `wait`, in addition to its timeout.
+    pub(crate) fn with_wait(mut self, wait: Duration) -> Self {
+        self.timeouts.add_wait(wait);
+        self
+    }
+
+    /// Gives the first attempt at most this time.
+    pub(crate) fn with_patience(mut self, patience: Duration) -> Self {
+        self.timeouts.set_patience(patience);
+        self
+    }
+
     pub(crate) fn with_new_work(mut self, is_new_work: bool) -> Self {
-        self.is_new_work = is_new_work;
+        self.began_as_new_work = is_new_work;
         self
     }
 
     /// Returns whether the next attempt is [new work](crate::routing::slow_nodes). A request that may be in a queue is
     /// urgent.
     pub(crate) fn is_new_work(&self) -> bool {
-        self.is_new_work && !(self.wait_deadline.is_some() && self.outcome_unknown)
+        self.began_as_new_work && !(self.timeouts.has_wait() && self.outcome_unknown)
+    }
+
+    pub(crate) fn is_write(&self) -> bool {
+        self.retry_policy != RetryPolicy::ReadOnly
+    }
+
+    pub(crate) fn remaining_wait(&self, now: BootInstant) -> Duration {
+        self.timeouts.remaining_wait(now)
+    }
+
+    pub(crate) fn remaining(&self, now: BootInstant) -> Duration {
+        self.timeouts.remaining(now)
+    }
+
+    /// Returns whether another attempt is useful. One that cannot be answered in time would only turn "nothing
+    /// happened" into an unknown outcome.
+    pub(crate) fn has_time_for_attempt(&self, now: BootInstant) -> bool {
+        self.count == 0 || self.outcome_unknown || self.timeouts.has_time_for_response(now)
+    }
+
+    pub(crate) fn next_timeout(&self, attempt_timeout: Duration, now: BootInstant) -> Duration {
+        self.next_timeout_above(Duration::ZERO, attempt_timeout, now)
+    }
+
+    /// The timeout of the next attempt at a node that may need `minimum`, in addition to any wait.
+    pub(crate) fn next_timeout_above(
+        &self,
+        minimum: Duration,
+        attempt_timeout: Duration,
+        now: BootInstant,
+    ) -> Duration {
+        self.timeouts
+            .next(self.retry_policy, minimum, attempt_timeout, now)
+    }
+
+    /// Returns whether the next attempt must take a retry from the budget first.
+    pub(crate) fn needs_budget(&self) -> bool {
+        self.retry_cost.is_due() && self.is_new_work()
+    }
+
+    /// The next attempt has its retry, or may do without.
+    pub(crate) fn record_payment(&mut self) {
+        self.retry_cost.record_payment();
+    }
+
+    /// How long a call that has found the budget empty pauses, up to `delay`. `None` if it makes its last attempt now.
+    pub(crate) fn budget_pause(&mut self, delay: Duration, now: BootInstant) -> Option<Duration> {
+        self.retry_cost.pause(delay, self.timeouts.remaining(now))
+    }
+
+    /// Records when an attempt with this `timeout` was `sent`, and that it has failed `now`. Only the retry loop needs
+    /// this, before [`record_failure`](Self::record_failure).
+    pub(crate) fn record_timing(
+        &mut self,
+        error: &AttemptError,
+        timeout: Duration,
+        sent: BootInstant,
+        now: BootInstant,
+    ) {
+        // A node that works on an attempt until its deadline reports that just before the client would give up. Another
+        // attempt of the same length would end in the same way.
+        let is_reported = matches!(error.cause, Cause::NodeError { .. });
+        if is_reported && error.outcome_unknown && now.since(sent) >= timeout / 2 {
+            self.timeouts.record_unanswered();
+        }
+        self.outage_warning.record_failure(&error.cause, sent, now);
+        self.retry_cost
+            .record_failure(error, self.timeouts.has_wait(), now);
     }
 
     /// Records a failed attempt. Returns the kind of error if the failure ends the call.
@@ -124,51 +184,53 @@ impl Attempts {
         error: AttemptError,
     ) -> Option<ErrorKind> {
         if matches!(error.cause, Cause::NoAnswer { .. }) {
-            self.unanswered += 1;
+            self.timeouts.record_unanswered();
         }
-        self.outcome_unknown |= error.outcome_unknown && self.retry_policy != RetryPolicy::ReadOnly;
-        match error.cause {
-            Cause::TlsFailed { .. } => {
-                let cause = error.cause.clone();
-                self.tls_refusals.insert(address.clone(), cause);
-            }
-            // The deadline of the call may have cut the attempt short.
-            Cause::NoAnswer { waited, .. } if waited < REFUSAL_TIME_MAX => {}
-            _ => {
-                self.tls_refusals.remove(&address);
-            }
-        }
-        self.was_overloaded = false;
-        match error.next {
-            NextStep::Recalled => self.recalled_by = Some(address),
-            NextStep::TrySameNode => {}
-            NextStep::Excused if self.is_new_work() => {}
-            _ => self.tried.push(address),
-        }
+        self.outcome_unknown |= error.outcome_unknown && self.is_write();
+        self.causes.update_tls_refusals(&address, &error.cause);
+        let must_not_repeat = error.outcome_unknown && self.retry_policy == RetryPolicy::Never;
+        let status = match error.next {
+            NextStep::Recalled => NodeStatus::Recalling,
+            NextStep::TrySameNode => NodeStatus::Usable,
+            NextStep::Excused if self.is_new_work() => NodeStatus::Usable,
+            NextStep::BackOff(delay) if !must_not_repeat => NodeStatus::Overloaded(delay),
+            _ => NodeStatus::Failed,
+        };
+        self.round.record_failure(address, status);
         let final_error = match error.next {
             NextStep::Fail(kind) => Some(kind),
-            _ if error.outcome_unknown && self.retry_policy == RetryPolicy::Never => {
-                Some(ErrorKind::UnknownOutcome)
-            }
-            NextStep::TryNextNode
-            | NextStep::TrySameNode
-            | NextStep::Excused
-            | NextStep::Recalled => None,
-            NextStep::BackOff(delay) => {
-                self.backoff = Some(BackoffReason::Overloaded(delay));
-                None
-            }
+            _ => must_not_repeat.then_some(ErrorKind::UnknownOutcome),
         };
-        if final_error.is_some() {
-            // The failure that ends the call replaces every earlier cause.
-            self.cause = None;
+        match final_error {
+            Some(_) => self.causes.record_final(error.cause, self.round.number()),
+            None => self.record_cause(error.cause),
         }
-        self.record_cause(error.cause);
         final_error
     }
 
-    pub(crate) fn is_write(&self) -> bool {
-        self.retry_policy != RetryPolicy::ReadOnly
+    /// Records `cause` for the error of this call, unless a more specific recent one is known.
+    pub(crate) fn record_cause(&mut self, cause: Cause) {
+        self.causes.record(cause, self.round.number());
+    }
+
+    pub(crate) fn has_cause(&self) -> bool {
+        self.causes.reported().is_some()
+    }
+
+    /// Returns why no TLS connection is possible, if that applies to most of the `endpoints` and other `members`.
+    pub(crate) fn tls_refusal(&self, endpoints: &[Address], members: &[Address]) -> Option<Cause> {
+        self.causes.tls_refusal(endpoints, members)
+    }
+
+    /// Starts a new round. Returns why the client backs off before it, and the number of the round that ended.
+    pub(crate) fn new_round(&mut self) -> (BackoffReason, u32) {
+        self.round.advance(|node| self.causes.refuses_tls(node))
+    }
+
+    /// Called after each failed round. Returns whether to log that a call which may wait for hours has failed for
+    /// `limit` or longer.
+    pub(crate) fn is_warning_due(&mut self, now: BootInstant, limit: Duration) -> bool {
+        self.timeouts.has_wait() && self.outage_warning.is_due(now, limit)
     }
 
     pub(crate) fn error(
@@ -178,17 +240,18 @@ impl Attempts {
         now: BootInstant,
     ) -> Error {
         let outcome_unknown = self.outcome_unknown || kind == ErrorKind::UnknownOutcome;
+        let count = self.count.max(self.round.number());
         Error::new(self.operation, kind)
             .with_effect(outcome_unknown)
-            .with_attempts(self.count.max(self.rounds), now.since(self.started))
-            .with_cause(self.cause.clone().map(|(_, cause)| cause), leader)
+            .with_attempts(count, self.timeouts.elapsed(now))
+            .with_cause(self.causes.reported().cloned(), leader)
     }
 
     /// The error of a call that reached its deadline. It keeps the last cause.
     pub(crate) fn timeout_error(&self, leader: Option<Address>, now: BootInstant) -> Error {
         let kind = if self.outcome_unknown {
             ErrorKind::UnknownOutcome
-        } else if self.was_overloaded || self.must_back_off() {
+        } else if self.round.is_overloaded() {
             ErrorKind::Exhausted
         } else {
             ErrorKind::Unavailable

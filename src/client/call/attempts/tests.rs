@@ -1,5 +1,6 @@
 //! Tests of the parts together, as the retry loop uses them.
 
+use super::causes::REFUSAL_TIME_MAX;
 use super::outage_warning::ROUND_TIME_MAX;
 use super::retry_cost::FREE_FAILURES_FOR;
 use super::timeouts::ATTEMPT_TIME_MIN;
@@ -127,7 +128,12 @@ fn a_reason_from_a_node_outweighs_a_failed_connection() {
         attempts.record_failure(address(), refused());
         let error = attempts.timeout_error(None, START);
         let forming = matches!(error.last_cause(), Some(Cause::Forming { .. }));
-        assert_eq!(forming, expected_forming, "in round {}", attempts.rounds);
+        assert_eq!(
+            forming,
+            expected_forming,
+            "in round {}",
+            attempts.round.number()
+        );
         attempts.new_round();
     }
 }
@@ -166,7 +172,9 @@ fn a_waiter_that_is_recalled_again_and_again_does_not_warn() {
         let mut waiting = attempts(RetryPolicy::Idempotent).with_wait(limit * 1_000);
         let warns = (1..30).any(|round| {
             let now = START.plus(took * round);
-            waiting.record_wait(&cause, now.minus(took), now);
+            waiting
+                .outage_warning
+                .record_failure(&cause, now.minus(took), now);
             waiting.is_warning_due(now, limit)
         });
         assert_eq!(warns, is_outage, "{reason:?} after {took:?}");
@@ -178,8 +186,9 @@ fn a_failover_costs_no_budget_and_an_outage_only_that_of_calls_without_a_wait() 
     for (wait, is_outage_free) in [(Duration::ZERO, false), (ROUND_TIME_MAX, true)] {
         let mut attempts = attempts(RetryPolicy::Idempotent).with_wait(wait);
         let mut is_free = |next, after| {
-            attempts.record_cost(&attempt_error(false, next), START.plus(after));
-            !attempts.needs_budget
+            let error = attempt_error(false, next);
+            attempts.record_timing(&error, Duration::MAX, START, START.plus(after));
+            !attempts.retry_cost.is_due()
         };
         assert!(is_free(NextStep::TryNextNode, Duration::ZERO));
         assert!(!is_free(NextStep::BackOff(None), Duration::ZERO));

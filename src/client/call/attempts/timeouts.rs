@@ -1,67 +1,95 @@
-//! The deadline of a call, and the timeout of each attempt.
+//! The deadline of a call, and the timeout of each attempt, with exponential backoff.
+//!
+//! A client cannot tell a dead node from a slow one by a single timeout. A short timeout leaves a dead node quickly, but
+//! would never let a slow one finish. So each unanswered attempt doubles the timeout of the next, as TCP does with its
+//! retransmission timer. With the defaults, attempts get 1, 2 and 4 s, and then the remaining 3 s.
 
-use super::{AttemptError, Attempts};
-use crate::base::clock::BootInstant;
-use crate::base::error::Cause;
-use crate::transport::method::RetryPolicy;
 use std::time::Duration;
+
+use crate::base::clock::BootInstant;
+use crate::transport::method::RetryPolicy;
 
 /// How long a busy machine may need to answer one attempt.
 pub(super) const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(100);
 
-impl Attempts {
-    /// Allows the call to wait in the queue for `wait`, in addition to its timeout.
-    pub(crate) fn with_wait(mut self, wait: Duration) -> Self {
+/// Invariant: `started <= wait_deadline <= deadline`. All three are fixed before the first attempt.
+#[derive(Debug)]
+pub(super) struct Timeouts {
+    started: BootInstant,
+    /// When the wait in the queue ends. `None` if and only if the call has no wait.
+    wait_deadline: Option<BootInstant>,
+    /// The start, plus the wait, plus the timeout of the call. No attempt lasts beyond it.
+    deadline: BootInstant,
+    /// Limits the timeout before it is doubled. Only calls that retry at the usual pace use it.
+    patience: Duration,
+    /// The number of attempts that ran out of time. It never decreases, not even in a new round.
+    unanswered: u32,
+}
+
+impl Timeouts {
+    pub(super) fn new(now: BootInstant, timeout: Duration) -> Self {
+        Self {
+            started: now,
+            wait_deadline: None,
+            deadline: now.plus(timeout),
+            patience: Duration::MAX,
+            unanswered: 0,
+        }
+    }
+
+    /// Adds a wait in the queue to the deadline. Call it at most once.
+    pub(super) fn add_wait(&mut self, wait: Duration) {
         // The cluster measures a wait on clocks that may run slow, and allows 0.2 % more.
         let limit = wait.saturating_add(wait / 256);
         self.deadline = self.deadline.plus(limit);
         self.wait_deadline = (!wait.is_zero()).then(|| self.started.plus(limit));
-        self
     }
 
-    /// Gives the first attempt at most this time.
-    pub(crate) fn with_patience(mut self, patience: Duration) -> Self {
+    pub(super) fn set_patience(&mut self, patience: Duration) {
         self.patience = patience;
-        self
     }
 
-    pub(crate) fn remaining_wait(&self, now: BootInstant) -> Duration {
+    /// Returns whether the call has a wait, even if that is over.
+    pub(super) fn has_wait(&self) -> bool {
+        self.wait_deadline.is_some()
+    }
+
+    pub(super) fn elapsed(&self, now: BootInstant) -> Duration {
+        now.since(self.started)
+    }
+
+    pub(super) fn remaining_wait(&self, now: BootInstant) -> Duration {
         self.wait_deadline
             .map_or(Duration::ZERO, |until| until.since(now))
     }
 
-    pub(crate) fn remaining(&self, now: BootInstant) -> Duration {
+    pub(super) fn remaining(&self, now: BootInstant) -> Duration {
         self.deadline.since(now)
     }
 
-    /// Returns whether another attempt is useful. One that cannot be answered in time would only turn "nothing
-    /// happened" into an unknown outcome.
-    pub(crate) fn has_time_for_attempt(&self, now: BootInstant) -> bool {
-        let required = ATTEMPT_TIME_MIN.min(self.deadline.since(self.started) / 4);
-        self.count == 0 || self.outcome_unknown || self.remaining(now) >= required
+    fn total(&self) -> Duration {
+        self.deadline.since(self.started)
     }
 
-    pub(crate) fn next_timeout(&self, attempt_timeout: Duration, now: BootInstant) -> Duration {
-        self.next_timeout_above(Duration::ZERO, attempt_timeout, now)
+    /// Returns whether an attempt that begins now can be answered before the deadline.
+    pub(super) fn has_time_for_response(&self, now: BootInstant) -> bool {
+        self.remaining(now) >= ATTEMPT_TIME_MIN.min(self.total() / 4)
     }
 
     /// The timeout of the next attempt at a node that may need `minimum`, in addition to any wait.
-    pub(crate) fn next_timeout_above(
+    pub(super) fn next(
         &self,
+        retry_policy: RetryPolicy,
         minimum: Duration,
         attempt_timeout: Duration,
         now: BootInstant,
     ) -> Duration {
         let remaining = self.remaining(now);
-        if self.retry_policy == RetryPolicy::Never {
+        let first = match retry_policy {
             // This call cannot be retried after a timeout, so a shorter one would gain nothing.
-            return remaining;
-        }
-        let first = match self.retry_policy {
-            RetryPolicy::SlowIdempotent => {
-                attempt_timeout.max(self.deadline.since(self.started) / 2)
-            }
-            _ => attempt_timeout.min(self.patience),
+            RetryPolicy::Never => return remaining,
+            RetryPolicy::SlowIdempotent => attempt_timeout.max(self.total() / 2),
+            RetryPolicy::ReadOnly | RetryPolicy::Idempotent => attempt_timeout.min(self.patience),
         };
         let doubled = first.saturating_mul(1 << self.unanswered.min(10));
         // A call in the queue gets no response until its wait ends.
@@ -71,17 +99,8 @@ impl Attempts {
         timeout.min(remaining)
     }
 
-    /// Gives the next attempt more time if a node worked on this one until its deadline. A node reports that just before
-    /// the client would give up, and another attempt of the same length would end in the same way.
-    pub(crate) fn record_duration(
-        &mut self,
-        error: &AttemptError,
-        took: Duration,
-        timeout: Duration,
-    ) {
-        let is_reported = matches!(error.cause, Cause::NodeError { .. });
-        if is_reported && error.outcome_unknown && took >= timeout / 2 {
-            self.unanswered += 1;
-        }
+    /// Doubles the timeout of the next attempt.
+    pub(super) fn record_unanswered(&mut self) {
+        self.unanswered += 1;
     }
 }
