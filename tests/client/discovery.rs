@@ -4,11 +4,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fencepost::grant::ClusterId;
-use fencepost::{Client, ClusterMismatch, Error, ErrorKind, LossReason, Options, ReleaseOutcome};
+use fencepost::{
+    Client, ClusterMismatch, Environment, Error, ErrorKind, LossReason, Options, ReleaseOutcome,
+    WatchOptions,
+};
 use fencepost_proto::v1::Member;
 use fencepost_testing::fake::{Action, FakeNode, client, unused_address};
+use fencepost_testing::proxy::Proxy;
 use tokio::sync::Notify;
 
+use crate::hold::{ManualClock, in_time};
 use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant};
 
 const RUNBOOK: &str = "\"Pinned applications\" in docs/repairing-a-cluster.md";
@@ -147,6 +152,58 @@ async fn a_client_with_a_cluster_option_recovers_although_its_calls_are_cancelle
     theirs.configure(|node| node.script = Box::new(|_, _| Action::Answer));
     mismatch(&acquire(&client).await.unwrap_err());
     assert_eq!(theirs.count("acquire"), 0);
+}
+
+/// A client of cluster 1, whose one endpoint is a proxy in front of `node`.
+fn client_behind_proxy(node: &FakeNode) -> (Client, Proxy, Arc<ManualClock>) {
+    node.configure(|node| node.leader.clear());
+    let (proxy, clock) = (Proxy::start(&node.address), ManualClock::new());
+    let environment = Environment {
+        clock: clock.clone(),
+        ..Environment::default()
+    };
+    let options = Options::default().cluster(ClusterId::new(1));
+    let options = options.attempt_timeout(LONG_TIMEOUT).follow_members(false);
+    let client = Client::connect_with(environment, [proxy.address().to_string()], options);
+    (client.unwrap(), proxy, clock)
+}
+
+#[tokio::test]
+async fn renewals_replace_a_connection_to_another_cluster_once_a_second() {
+    let node = FakeNode::start(|_, _| Action::Answer).await;
+    let (client, proxy, clock) = client_behind_proxy(&node);
+    let renewals = [acquire_grant(&client).await.renewal()];
+    node.configure(|node| node.cluster = 2);
+    for connections in [2, 3] {
+        for _ in 0..5 {
+            mismatch(&client.renew(&renewals).await.unwrap_err());
+        }
+        assert_eq!(proxy.connections(), connections);
+        clock.advance(Duration::from_secs(1));
+    }
+    let ours = FakeNode::start(|_, _| Action::Answer).await;
+    proxy.redirect(&ours.address);
+    mismatch(&client.renew(&renewals).await.unwrap_err());
+    client.renew(&renewals).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_watch_replaces_its_connection_to_another_cluster() {
+    let ours = FakeNode::start(|_, _| Action::Answer).await;
+    let theirs = FakeNode::start(|_, _| Action::Answer).await;
+    theirs.configure(|node| node.cluster = 2);
+    let (client, proxy, clock) = client_behind_proxy(&ours);
+    acquire_grant(&client).await;
+    let first_batch = async || {
+        let mut watch = client.watch(WatchOptions::prefix(""));
+        in_time(watch.next()).await.unwrap()
+    };
+    // Only the connection for watches is opened while the proxy is wrong.
+    proxy.redirect(&theirs.address);
+    mismatch(&first_batch().await.unwrap_err());
+    proxy.redirect(&ours.address);
+    clock.advance(Duration::from_secs(1));
+    first_batch().await.unwrap();
 }
 
 #[tokio::test]

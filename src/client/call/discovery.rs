@@ -54,7 +54,8 @@ impl ClientState {
         self.choose_cluster(attempts).await?;
         let goes_to_leader = || attempts.count == 0 && self.view().router.leader().is_some();
         if self.options.cluster.is_some() && !goes_to_leader() {
-            // The attempt may go to an endpoint that has not answered yet. Another cluster would obey it.
+            // The attempt may go to an endpoint that has not answered yet. Another cluster would refuse an acquire,
+            // but would obey a call that administers it.
             let limit = GRACE.min(attempts.remaining(self.clock.now()));
             drop(tokio::time::timeout(limit, self.grace.lock()).await);
             self.is_verified(attempts)?;

@@ -2,6 +2,10 @@
 //!
 //! Such a client cannot choose the wrong cluster, so a conflict only reports a mistake, and may end. New work asks the
 //! endpoints again if the last response of the other cluster is old. An idle client sends nothing.
+//!
+//! Renewals and cleanup need no such check, because they continue during a conflict. The responses of the other cluster
+//! [replace their connections](crate::transport::connections::Connections::replace_foreign), so a client that only holds
+//! locks also finds its cluster again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +51,8 @@ impl ClientState {
         checked.map(drop).map_err(|_| self.timeout_error(attempts))
     }
 
-    /// Returns whether `endpoint` has been silent since it answered for another cluster, which would obey new work.
+    /// Returns whether `endpoint` has been silent since it answered for another cluster. That cluster would refuse an
+    /// acquire because of its `asked_at`, but would obey a call that administers it.
     pub(crate) fn must_confirm(&self, endpoint: &Address, attempts: &Attempts) -> bool {
         self.options.cluster.is_some()
             && self.view().foreign.contains(endpoint)
@@ -96,8 +101,7 @@ impl ClientState {
         if !probe().await.is_err_and(|error| is_mismatch(&error)) {
             return false;
         }
-        // A name or a proxy may have been corrected while the other cluster still runs. Only a new connection shows that.
-        self.connections.replace_if_idle(endpoint, self.clock.now());
+        // That response has replaced the connection. The new one shows whether a name or a proxy has been corrected.
         probe().await.is_err()
     }
 }

@@ -63,6 +63,9 @@ impl ClientState {
         if is_misdirected || matches!(error, HeaderError::Forming(_)) {
             self.connections.leave(address, sent, now);
         }
+        // A response on a connection that was replaced because of another cluster only confirms that conflict.
+        let is_old_address =
+            (is_misdirected && !foreign.contains(address)) || member_lists.has_left(address);
         let address = address.clone();
         let broken = |detail, next| bad_header(&address, detail, next);
         let other_cluster = |next| broken("the node belongs to another cluster", next);
@@ -76,7 +79,7 @@ impl ClientState {
                 }
             }
             // Another cluster may have taken over an old IP address of the name, or the address of a member that has left.
-            HeaderError::OtherCluster(_) if is_misdirected || member_lists.has_left(&address) => {
+            HeaderError::OtherCluster(_) if is_old_address => {
                 router.skip(&address, now);
                 other_cluster(NextStep::TryNextNode)
             }
@@ -95,6 +98,7 @@ impl ClientState {
                 *conflict = Some(ClusterConflict::Certain(other.clone()));
                 *conflict_seen_at = Some(now);
                 foreign.insert(address.clone());
+                self.connections.replace_foreign(&address, now);
                 other_cluster(NextStep::Fail(ErrorKind::ClusterMismatch(other)))
             }
             HeaderError::Malformed(detail) => broken(detail, NextStep::Fail(ErrorKind::BadAnswer)),

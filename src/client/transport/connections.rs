@@ -38,6 +38,9 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 /// The client stays at an address of a name for at least this long. During an election, all nodes fail at once.
 const STAY_MIN: Duration = Duration::from_millis(100);
 
+/// The least time between two replacements of a connection to another cluster. The new one may lead there too.
+const FOREIGN_STAY_MIN: Duration = Duration::from_secs(1);
+
 /// The flow control window of a connection: the largest that HTTP/2 allows. Unread data keeps its part of the window,
 /// even after a reset, and must not stop the other streams. The windows of the streams limit the memory.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
@@ -170,6 +173,18 @@ impl Connections {
         let is_idle = |connection: &Arc<Connection>| Arc::strong_count(connection) == 1;
         if let Some(pool) = self.pools().by_node.get_mut(&key(address))
             && pool.connections.iter().all(is_idle)
+        {
+            *pool = self.connect(address, Some(now));
+        }
+    }
+
+    /// Another cluster has answered at `address`. Lets further calls and watches use new connections, at most once a
+    /// second: a name or a proxy may have been corrected while that cluster still runs. Calls in progress keep theirs.
+    pub(crate) fn replace_foreign(&self, address: &Address, now: BootInstant) {
+        if let Some(pool) = self.pools().by_node.get_mut(&key(address))
+            && pool
+                .moved_at
+                .is_none_or(|at| now.since(at) >= FOREIGN_STAY_MIN)
         {
             *pool = self.connect(address, Some(now));
         }

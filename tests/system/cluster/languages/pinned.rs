@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fencepost_testing::waiting::{TIMEOUT, eventually};
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -21,6 +21,9 @@ const OTHER: u128 = 2;
 
 /// Longer than a client trusts the last response of another cluster.
 const CONFLICT_AGE: Duration = Duration::from_millis(1_200);
+
+/// The first renewal comes after 5 s, and leaves 10 s for the client to meet the other cluster and to return.
+const TTL: Duration = Duration::from_secs(15);
 
 pub(super) async fn pinned_client_recovers(language: Language) {
     let nodes = &Nodes::start(2).await;
@@ -68,6 +71,44 @@ pub(super) async fn pinned_client_recovers(language: Language) {
     for proxy in &nodes.proxies {
         proxy.redirect(&own.fakes[0].address);
     }
+    wait_for_new_connection(driver).await;
+
+    for (node, proxy) in nodes.proxies.iter().enumerate() {
+        set_cluster(node, OWN);
+        proxy.redirect(&nodes.fakes[node].address);
+        proxy.disconnect();
+    }
+    wait_for_new_connection(driver).await;
+    assert_holder_recovers(driver, nodes).await;
+}
+
+/// The client makes no call but renewals, so these must replace the connections to the other cluster.
+async fn assert_holder_recovers(driver: &Driver, nodes: &Nodes) {
+    let resource = unique("job");
+    driver.hold(&resource, TTL).await;
+    for fake in &nodes.fakes {
+        fake.configure(|node| node.cluster = OTHER);
+    }
+    let renewals = |node: usize| nodes.fakes[node].count("renew");
+    let before = [0, 1].map(renewals);
+    wait_until("each endpoint gets a renewal", || {
+        (0..2).all(|node| renewals(node) > before[node])
+    })
+    .await;
+    let own = Nodes::start(1).await;
+    for proxy in &nodes.proxies {
+        proxy.redirect(&own.fakes[0].address);
+    }
+    eventually("the lease is renewed", TIMEOUT, async || {
+        sleep(POLL_PAUSE).await;
+        assert_eq!(driver.losses(&resource), 0, "the lock was lost");
+        (driver.remaining(&resource).await > TTL * 3 / 4).then_some(())
+    })
+    .await;
+    driver.release_held(&resource).await;
+}
+
+async fn wait_for_new_connection(driver: &Driver) {
     eventually("the client uses a new connection", TIMEOUT, async || {
         sleep(POLL_PAUSE).await;
         (inspect(driver).await["event"] == "inspected").then_some(())
