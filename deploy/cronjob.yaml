@@ -1,5 +1,6 @@
 # A job that runs each night, in one pod at a time. docs/kubernetes.md creates its secret and its entry in the access file.
 # docs/using-locks.md explains the options of `fencepost hold`.
+# If the job migrates or writes to PostgreSQL, see docs/guards/login.md#a-migration-job-in-kubernetes.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -134,14 +134,14 @@ with_postgres() {
 # Tests the fenced login on the oldest and the newest PostgreSQL.
 # Needs: tools, micromamba, Python
 step_login() {
-    login_tests "$oldest_postgres $newest_postgres" --ignore test_jobs.py
+    login_tests "$oldest_postgres $newest_postgres" --ignore test_jobs.py --ignore test_first_migration.py
 }
 
-# Kills and freezes unchanged jobs and migrations, and counts the lost updates with and without a fenced login.
+# Runs first migrations with a fenced login, and counts the updates that killed and frozen jobs lose with and without it.
 # Needs: tools, micromamba, Java, Node.js, Python
 # Django refuses the oldest PostgreSQL.
 step_login_jobs() {
-    login_tests "$newest_postgres" test_jobs.py -rP --show-capture stdout
+    login_tests "$newest_postgres" test_first_migration.py test_jobs.py -rP --show-capture stdout
 }
 
 # login_tests 'VERSION...' ARGUMENT...

@@ -25,9 +25,13 @@ impl Psql {
 
     /// Runs a job that prints its environment.
     async fn login(&self, options: &[&str], variables: &[(&str, &str)]) -> Run {
+        self.run(options, &["/usr/bin/env"], variables).await
+    }
+
+    async fn run(&self, options: &[&str], job: &[&str], variables: &[(&str, &str)]) -> Run {
         let mut command = binary();
         command.args(["guard", "login"]).args(options);
-        command.args(["--", "/usr/bin/env"]).env_clear();
+        command.arg("--").args(job).env_clear();
         command.env("PATH", self.0.path()).envs([
             ("FENCEPOST_ISSUER", "prod"),
             ("FENCEPOST_RESOURCE", "nightly"),
@@ -76,6 +80,25 @@ async fn the_job_gets_the_login_and_not_the_gate() {
     }
     assert!(!run.stdout.contains("s3cret") && !run.stdout.contains(GATE_URL));
     assert_line(&psql.call().unwrap(), "options=");
+}
+
+#[tokio::test]
+async fn an_argument_gets_the_login_only_as_the_user_of_a_url() {
+    let psql = Psql::new(ADMITS);
+    for (argument, filled) in [
+        ("postgres://{login}:job@db", "postgres://nightly_7:job@db"),
+        ("--url=pgx5://{login}@db", "--url=pgx5://nightly_7@db"),
+        (
+            "a://{login}@b c://{login}@d",
+            "a://nightly_7@b c://nightly_7@d",
+        ),
+        ("postgres://${login}:job@db", "postgres://${login}:job@db"),
+        ("https://{login}.test/", "https://{login}.test/"),
+        ("{login}", "{login}"),
+    ] {
+        let run = psql.run(&[], &["/bin/echo", argument], &[]).await;
+        assert_eq!((run.code, run.stdout.trim()), (Some(0), filled));
+    }
 }
 
 #[tokio::test]
@@ -189,6 +212,8 @@ async fn the_job_does_not_start_unless_the_gate_has_admitted_this_token() {
         ),
         ("echo 55P03", 4, "gave up after"),
         ("echo 3F000", 1, "must name the role NAME_gate"),
+        ("echo 3F000", 1, "apply the script"),
+        ("echo 42P01", 1, "apply the script"),
         ("echo 00000 nightly_8", 1, "no reason"),
         ("echo 00000 nightly_7; exit 1", 1, "no reason"),
         ("true", 1, "no reason"),

@@ -17,12 +17,6 @@ BEGIN
   IF old_timeout = '0' THEN
     SET LOCAL lock_timeout = '2s';
   END IF;
-  culprit := (SELECT nspname FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE relname = 'fencing_marks' AND nspname = ANY (old_schemas) ORDER BY array_position(old_schemas, nspname) LIMIT 1);
-  IF culprit <> 'public' THEN
-    RAISE EXCEPTION USING MESSAGE = 'fencepost: the search path finds ' || 'fencing_marks' || ' in the schema ' || culprit
-      || ', but this script is for public; name the table as SCHEMA.NAME';
-  END IF;
 
   DECLARE
     old_role pg_catalog.text := current_setting('role');
@@ -58,10 +52,12 @@ BEGIN
         HINT = 'Update the server. Earlier releases do not notice a job that uses other credentials.';
     ELSIF current_user = 'app' AND NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) THEN
       RAISE invalid_grant_operation USING MESSAGE = 'fencepost: the role in --member-of cannot apply this, because it cannot grant itself',
-        HINT = 'Give the job a role that does not administer the database, or apply this as another role.';
+        HINT = 'Create a role for the job, give it the tables with ALTER TABLE ... OWNER TO, and name it in --member-of. '
+          || 'See docs/reference/login.md#if-you-have-only-one-role.';
     ELSIF version >= 160000 AND NOT pg_has_role('app', 'MEMBER WITH ADMIN OPTION') THEN
       RAISE insufficient_privilege USING MESSAGE = 'fencepost: ' || current_user || ' may not grant the role ' || 'app',
-        HINT = concat('As the creator of that role, run: GRANT ', quote_ident('app'), ' TO ', quote_ident(current_user), ' WITH ADMIN OPTION');
+        HINT = concat('As the creator of that role, run: GRANT ', quote_ident('app'), ' TO ', quote_ident(current_user), ' WITH ADMIN OPTION'),
+        DETAIL = 'If you cannot act as its creator, give the tables to a new role. See docs/reference/login.md#if-you-have-only-one-role.';
     END IF;
     /* Each of two logins would leave the sessions of the other running. */
     culprit := (SELECT min(nspname::text) FROM pg_namespace
@@ -69,6 +65,19 @@ BEGIN
     IF culprit IS NOT NULL THEN
       RAISE duplicate_object USING MESSAGE = 'fencepost: this lock already has a login, with the gate ' || culprit || '; all its holders must use that one';
     END IF;
+    /* The job has the rights of the application, but not its session_user. Such a policy would hide rows without an error. */
+    BEGIN
+      FOR item IN SELECT polname, polrelid::regclass AS guarded FROM pg_policy
+        WHERE concat(pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid),
+          (SELECT string_agg(prosrc, ' ') FROM pg_depend JOIN pg_proc p ON p.oid = refobjid
+            WHERE classid = 'pg_policy'::regclass AND objid = pg_policy.oid AND refclassid = 'pg_proc'::regclass)) ~* 'session_user'
+      LOOP
+        RAISE WARNING USING MESSAGE = concat('fencepost: the policy ', item.polname, ' on ', item.guarded, ' uses session_user, so it may hide rows from the job'),
+          HINT = 'In the job, session_user is the login, whose name changes. Compare with current_user instead.';
+      END LOOP;
+    EXCEPTION WHEN lock_not_available THEN
+      RAISE WARNING 'fencepost: a table is locked, so the policies were not checked for session_user';
+    END;
   
     /* The owner runs the routines. It cannot log in, because CREATEROLE is nearly a superuser before PostgreSQL 16. */
     IF 'nightly_gate_owner' <> ALL (roles) THEN
@@ -77,23 +86,24 @@ BEGIN
     IF 'nightly_gate' <> ALL (roles) THEN
       CREATE ROLE "nightly_gate" LOGIN;
     END IF;
-    /* A role that is no superuser must be a member of the roles for which it acts. The last step restores its memberships. */
-    FOR item IN SELECT oid, rolname, quote_ident(rolname) AS role FROM pg_roles WHERE rolname = ANY (needed)
-      ORDER BY array_position(needed, rolname::text)
+    /* A role that is no superuser must be a member of the roles for which it acts. The last step restores its memberships.
+       These statements name the role, because a keyword in its place crashes servers with supautils before 3.2.3. */
+    FOR item IN SELECT oid, rolname, quote_ident(rolname) AS role, quote_ident(current_user) AS administrator
+      FROM pg_roles WHERE rolname = ANY (needed) ORDER BY array_position(needed, rolname::text)
     LOOP
       IF version < 160000 THEN
         CONTINUE WHEN pg_has_role(item.oid, 'USAGE');
         IF NOT (SELECT rolinherit FROM pg_roles WHERE rolname = current_user) THEN
           RAISE insufficient_privilege USING MESSAGE = 'fencepost: apply this as a role with INHERIT, which ' || current_user || ' lacks';
         END IF;
-        EXECUTE 'GRANT ' || item.role || ' TO CURRENT_USER';
+        EXECUTE 'GRANT ' || item.role || ' TO ' || item.administrator;
       ELSE
         CONTINUE WHEN pg_has_role(item.oid, 'USAGE') AND pg_has_role(item.oid, 'SET');
-        culprit := (SELECT 'GRANT ' || item.role || ' TO CURRENT_USER WITH INHERIT ' || inherit_option || ', SET ' || set_option
+        culprit := (SELECT 'GRANT ' || item.role || ' TO ' || item.administrator || ' WITH INHERIT ' || inherit_option || ', SET ' || set_option
           FROM pg_auth_members WHERE roleid = item.oid AND grantor = member AND pg_get_userbyid(member) = current_user);
-        EXECUTE 'GRANT ' || item.role || ' TO CURRENT_USER WITH INHERIT TRUE, SET TRUE';
+        EXECUTE 'GRANT ' || item.role || ' TO ' || item.administrator || ' WITH INHERIT TRUE, SET TRUE';
       END IF;
-      borrowed := borrowed || jsonb_build_object(item.rolname, coalesce(culprit, 'REVOKE ' || item.role || ' FROM CURRENT_USER'));
+      borrowed := borrowed || jsonb_build_object(item.rolname, coalesce(culprit, 'REVOKE ' || item.role || ' FROM ' || item.administrator));
     END LOOP;
   
     IF gate_schema IS NULL THEN
@@ -108,7 +118,6 @@ BEGIN
   
     /* As their owner, so that the default privileges of other roles do not apply to the new objects. */
     SET LOCAL ROLE "nightly_gate_owner";
-    COMMENT ON SCHEMA "nightly_gate" IS 'fencepost: the fenced login for nightly of prod';
     CREATE TABLE IF NOT EXISTS "nightly_gate".login (
       resource text COLLATE "C" PRIMARY KEY,
       issuer text COLLATE "C" NOT NULL,
@@ -119,7 +128,10 @@ BEGIN
       evicted boolean NOT NULL DEFAULT false
     );
     SELECT * INTO stored FROM "nightly_gate".login FOR UPDATE;
-    IF NOT FOUND AND cardinality(roles) > 0 THEN
+    /* If only the table was dropped, the schema shows that the roles belong here, unless another database has it too. */
+    IF NOT FOUND AND cardinality(roles) > 0 AND (obj_description(gate_schema, 'pg_namespace') IS DISTINCT FROM 'fencepost: the fenced login for nightly of prod'
+      OR EXISTS (SELECT FROM pg_shdepend JOIN pg_database d ON d.oid = dbid
+        WHERE refobjid = 'nightly_gate_owner'::regrole AND datname <> current_database())) THEN
       RAISE duplicate_object USING MESSAGE = 'fencepost: these roles exist, but not for a login of this database: ' || array_to_string(roles, ', '),
         HINT = 'All databases of a server share its roles. Choose another name for --login, or drop the roles if nothing uses them.';
     ELSIF NOT FOUND THEN
@@ -127,9 +139,11 @@ BEGIN
     ELSIF (stored.resource, stored.issuer, stored.member_of) <> ('nightly', 'prod', 'app') THEN
       RAISE duplicate_object USING MESSAGE = concat('fencepost: the login nightly exists with the resource ', to_json(stored.resource),
         ', the issuer ', to_json(stored.issuer), ' and the role ', to_json(stored.member_of), '; to change them, apply --undo first');
-    ELSIF cardinality(logins) > 1 THEN
+    END IF;
+    IF cardinality(logins) > 1 THEN
       RAISE duplicate_object USING MESSAGE = 'fencepost: only one of these roles may exist: ' || array_to_string(logins, ', ');
     END IF;
+    COMMENT ON SCHEMA "nightly_gate" IS 'fencepost: the fenced login for nightly of prod';
     /* After a restore, either the role or the table can have the higher token. */
     UPDATE "nightly_gate".login SET token = substring(logins[1], '[0-9]+$')::bigint, evicted = false
       WHERE token < substring(logins[1], '[0-9]+$')::bigint;
@@ -143,8 +157,9 @@ BEGIN
         RAISE object_not_in_prerequisite_state USING
           MESSAGE = 'fencepost: the login nightly belongs to ' || coalesce('the database ' || (SELECT database FROM "nightly_gate".login), 'another database'),
           HINT = 'In a copy, apply --undo, and choose another name for --login. If the database was renamed or replaced, run this as its '
-            || 'administrator: GRANT nightly_gate_owner TO CURRENT_USER; UPDATE nightly_gate.login SET database = current_database(); '
-            || 'REVOKE nightly_gate_owner FROM CURRENT_USER';
+            || 'administrator: DO $$ BEGIN EXECUTE ''GRANT nightly_gate_owner TO '' || quote_ident(current_user); '
+            || 'UPDATE nightly_gate.login SET database = current_database(); '
+            || 'EXECUTE ''REVOKE nightly_gate_owner FROM '' || quote_ident(current_user); END $$';
       END IF;
     END
     $body$;
@@ -272,14 +287,14 @@ BEGIN
         RAISE invalid_parameter_value USING
           MESSAGE = 'fencepost: issuer needs 1 to 80 characters, without control characters or blanks at either end';
       END IF;
-      INSERT INTO "public"."fencing_marks" AS mark (resource, issuer, token)
+      INSERT INTO "fencing"."marks" AS mark (resource, issuer, token)
         VALUES (fencepost_fence.resource, fencepost_fence.issuer, fencepost_fence.token)
         ON CONFLICT (resource) DO UPDATE SET token = excluded.token
         WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token;
       IF FOUND THEN
         RETURN token;
       END IF;
-      SELECT mark.issuer, mark.token INTO STRICT stored FROM "public"."fencing_marks" AS mark WHERE mark.resource = fencepost_fence.resource;
+      SELECT mark.issuer, mark.token INTO STRICT stored FROM "fencing"."marks" AS mark WHERE mark.resource = fencepost_fence.resource;
       IF stored.issuer <> issuer THEN
         RAISE EXCEPTION USING ERRCODE = 'ZF005', MESSAGE = 'fencepost: issuer change refused: tokens of two issuers do not compare',
           DETAIL = concat('The mark of ', to_json(resource), ' has the issuer ', to_json(stored.issuer), ', not ', to_json(issuer), '.'),
@@ -372,43 +387,53 @@ BEGIN
     ALTER FUNCTION "nightly_gate".raise_mark OWNER TO "app";
     REVOKE CREATE ON SCHEMA "nightly_gate" FROM "app";
   
-    IF to_regclass('"public"."fencing_marks"') IS NULL THEN
+    IF to_regclass('"fencing"."marks"') IS NULL THEN
+      IF gate_schema IS NOT NULL THEN
+        RAISE WARNING USING MESSAGE = 'fencepost: the login nightly now uses the new, empty table of marks ' || '"fencing"."marks"',
+          HINT = 'If your fenced transactions use another table, apply this again with that --guard-table.';
+      END IF;
+      IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'fencing') THEN
+        CREATE SCHEMA "fencing" AUTHORIZATION "app";
+      ELSIF 'fencing' = 'public' AND NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = to_regnamespace('public')) THEN
+        RAISE WARNING USING MESSAGE = 'fencepost: the schema public is no longer empty, so Flyway and Prisma will refuse their first migration',
+          HINT = 'Drop the new table, and apply this again with --guard-table fencing.marks. A baseline would skip that migration.';
+      END IF;
       /* If possible, the application owns the marks, so that its migrations can change them. */
-      IF has_schema_privilege('app', 'public', 'CREATE') THEN
+      IF has_schema_privilege('app', 'fencing', 'CREATE') THEN
         SET LOCAL ROLE "app";
       END IF;
-      CREATE TABLE IF NOT EXISTS "public"."fencing_marks" (
+      CREATE TABLE IF NOT EXISTS "fencing"."marks" (
     "resource" text COLLATE "C" NOT NULL PRIMARY KEY,
     "issuer" text COLLATE "C" NOT NULL,
     "token" bigint NOT NULL CHECK ("token" > 0)
   );
-      GRANT SELECT, INSERT, UPDATE ON "public"."fencing_marks" TO "app";
+      GRANT SELECT, INSERT, UPDATE ON "fencing"."marks" TO "app";
     END IF;
     SET LOCAL ROLE "app";
     /* Stops unless the table of marks is there, and fits. */
-    IF to_regclass('"public"."fencing_marks"') IS NULL THEN
-      RAISE EXCEPTION USING MESSAGE = 'fencepost: there is no table of marks ' || '"public"."fencing_marks"'
+    IF to_regclass('"fencing"."marks"') IS NULL THEN
+      RAISE EXCEPTION USING MESSAGE = 'fencepost: there is no table of marks ' || '"fencing"."marks"'
         || '; name the one that your programs use with --guard-table, or create it first with --no-triggers';
     END IF;
-    IF (SELECT relkind <> 'r' OR relpersistence <> 'p' FROM pg_class WHERE oid = '"public"."fencing_marks"'::regclass)
-      OR EXISTS (SELECT FROM pg_inherits WHERE '"public"."fencing_marks"'::regclass IN (inhparent, inhrelid)) THEN
+    IF (SELECT relkind <> 'r' OR relpersistence <> 'p' FROM pg_class WHERE oid = '"fencing"."marks"'::regclass)
+      OR EXISTS (SELECT FROM pg_inherits WHERE '"fencing"."marks"'::regclass IN (inhparent, inhrelid)) THEN
       RAISE EXCEPTION USING MESSAGE = 'fencepost: the table of marks must be a plain, logged table, without partitions or inheritance';
     END IF;
-    IF 3 <> (SELECT count(*) FROM pg_attribute WHERE attrelid = '"public"."fencing_marks"'::regclass AND attnotnull
+    IF 3 <> (SELECT count(*) FROM pg_attribute WHERE attrelid = '"fencing"."marks"'::regclass AND attnotnull
       AND (attname = 'token' AND atttypid = 'bigint'::regtype OR attname IN ('resource', 'issuer')
       AND atttypid IN ('text'::regtype, 'varchar'::regtype) AND (SELECT collisdeterministic FROM pg_collation WHERE oid = attcollation)))
-      OR NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = '"public"."fencing_marks"'::regclass AND i.indisunique AND i.indimmediate
+      OR NOT EXISTS (SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = '"fencing"."marks"'::regclass AND i.indisunique AND i.indimmediate
       AND i.indisvalid AND i.indpred IS NULL AND i.indnkeyatts = 1 AND 1 = (SELECT count(DISTINCT a.attnum)
       FROM generate_series(0, i.indnkeyatts - 1) n JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[n]
       LEFT JOIN pg_catalog.pg_collation c ON c.oid = a.attcollation
       WHERE a.attnotnull AND a.attname IN ('resource') AND (c.collisdeterministic OR a.attcollation = i.indcollation[n])
       AND NOT EXISTS (SELECT FROM pg_catalog.pg_opclass own JOIN pg_catalog.pg_opclass used USING (opcmethod)
       WHERE own.opcdefault AND own.opcintype = a.atttypid AND used.oid = i.indclass[n] AND used.opcintype <> a.atttypid))) THEN
-      RAISE EXCEPTION USING MESSAGE = 'fencepost: ' || '"public"."fencing_marks"' || ' is not a table of marks; it needs the columns and the key that --no-triggers prints';
+      RAISE EXCEPTION USING MESSAGE = 'fencepost: ' || '"fencing"."marks"' || ' is not a table of marks; it needs the columns and the key that --no-triggers prints';
     END IF;
-    IF NOT (has_table_privilege('"public"."fencing_marks"', 'SELECT') AND has_table_privilege('"public"."fencing_marks"', 'INSERT')
-      AND has_table_privilege('"public"."fencing_marks"', 'UPDATE')) THEN
-      RAISE insufficient_privilege USING MESSAGE = 'fencepost: the role ' || current_user || ' needs SELECT, INSERT and UPDATE on ' || '"public"."fencing_marks"';
+    IF NOT (has_table_privilege('"fencing"."marks"', 'SELECT') AND has_table_privilege('"fencing"."marks"', 'INSERT')
+      AND has_table_privilege('"fencing"."marks"', 'UPDATE')) THEN
+      RAISE insufficient_privilege USING MESSAGE = 'fencepost: the role ' || current_user || ' needs SELECT, INSERT and UPDATE on ' || '"fencing"."marks"';
     END IF;
     PERFORM set_config('role', old_role, true);
     IF cardinality(logins) = 0 THEN

@@ -6,7 +6,7 @@ use crate::guard_sql::printed;
 
 const REGENERATE: &str = "FENCEPOST_REGENERATE";
 const FENCE: &str = "--guard-table fencing_marks --require-fence accounts --resource accounts/{id}";
-const LOGIN: &str = "--guard-table fencing_marks --login nightly --issuer prod --member-of app";
+const LOGIN: &str = "--guard-table fencing.marks --login nightly --issuer prod --member-of app";
 
 /// Each file, with its options.
 const SCRIPTS: [(&str, &str, &str); 7] = [

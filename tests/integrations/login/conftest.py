@@ -3,6 +3,7 @@ import subprocess
 
 import pytest
 
+from guide import Reader
 from servers import PATIENCE, Server, free_port, until
 from shop import FENCEPOST, Shop
 
@@ -29,3 +30,16 @@ def endpoint():
             yield address
         finally:
             cluster.terminate()
+
+
+@pytest.fixture
+def new_shop(server):
+    """An empty database with the names of the guide. Roles belong to a server, so it has its own."""
+    with Server(server.programs) as private, Shop(private, "nightly", "app", "shop", is_empty=True) as shop:
+        yield shop
+
+
+@pytest.fixture
+def reader(new_shop, endpoint, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return Reader(new_shop, endpoint)

@@ -42,7 +42,7 @@ def is_alive(connection):
 class Shop(ExitStack):
     """All databases of a server share its roles, so the names have a number."""
 
-    def __init__(self, server, name=None, app=None, database=None):
+    def __init__(self, server, name=None, app=None, database=None, is_empty=False):
         super().__init__()
         number = next(NUMBERS)
         self.server, self.resource, self.marks = server, "nightly", "fencing_marks"
@@ -51,7 +51,8 @@ class Shop(ExitStack):
         self.admin(f"CREATE ROLE {role} LOGIN PASSWORD '{JOB_PASSWORD}'", "postgres")
         self.admin(f"CREATE DATABASE {self.database}", "postgres")
         self.sql(f"GRANT ALL ON SCHEMA public TO {role}")
-        query(self.url(self.app), "CREATE TABLE counter (n int); INSERT INTO counter VALUES (0)")
+        if not is_empty:
+            query(self.url(self.app), "CREATE TABLE counter (n int); INSERT INTO counter VALUES (0)")
 
     def url(self, user, password=JOB_PASSWORD, database=None):
         user, password = quote(user, safe="{}"), quote(password, safe="")

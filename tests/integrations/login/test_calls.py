@@ -33,6 +33,26 @@ def test_job_acts_as_the_application_with_its_settings(shop):
     assert succeeds(shop.login(6, *psql("SELECT current_schema"))) == "public"
 
 
+def test_url_in_an_argument_gets_the_login(shop):
+    assert succeeds(shop.set_up().login(5, *psql("SELECT session_user"), shop.url("{login}"))) == f"{shop.name}_5"
+
+
+def test_job_ends_its_own_session_only_as_the_login(shop):
+    job, worker = shop.set_up().take(5), shop.session(5)
+    end = f"SELECT pg_terminate_backend({worker.info.backend_pid})"
+    with pytest.raises(psycopg.errors.InsufficientPrivilege):
+        job.execute(end)
+    job.execute(f"SET ROLE NONE; {end}")
+    until(lambda: not is_alive(worker))
+
+
+def test_job_needs_an_option_for_a_second_server(shop, server):
+    with Server(server.programs) as second, Shop(second) as source:
+        job = (*psql("SELECT n FROM counter"), source.url(source.app))
+        fails(shop.set_up().login(5, *job), 2, f'role "{shop.name}_5" does not exist')
+        assert succeeds(shop.login(6, *job, options=["--allow-other-users"])) == "0"
+
+
 def test_refused_lease_starts_no_job_and_ends_no_session(shop):
     job = shop.set_up().take(6)
     for token, variables, reason in [

@@ -7,14 +7,13 @@ import subprocess
 import sys
 from collections import Counter
 from contextlib import suppress
-from pathlib import Path
 
 import pytest
 
+from projects import JOBS, flyway_project
 from servers import query, until
 from shop import FENCEPOST, JOB_PASSWORD, fails, finish, succeeds
 
-JOBS = Path(__file__).parent / "jobs"
 DJANGO = (sys.executable, JOBS / "manage.py")
 # Each job reads the counter, and then writes the next number and a receipt. A test pauses it with an advisory lock.
 SCHEMA = """
@@ -145,9 +144,10 @@ def test_frozen_migration_of_django(holders):
 
 def test_frozen_migration_of_flyway(shop, endpoint, tmp_path):
     """There is no control, because Flyway's own lock would make the second run wait for the frozen one."""
-    shutil.copytree(JOBS / "flyway", tmp_path, dirs_exist_ok=True)
+    maven = flyway_project(tmp_path, "V2__cents.sql", "SELECT slow(1); UPDATE prices SET cents = cents * 100;")
     url = f"jdbc:postgresql://127.0.0.1:{shop.server.port}/{shop.database}"
-    command = ("env", f"FLYWAY_URL={url}", f"FLYWAY_PASSWORD={JOB_PASSWORD}", "mvn", "--batch-mode", "-f", tmp_path)
+    # This database has its tables already. test_first_migration.py begins with an empty one.
+    command = ("env", f"FLYWAY_URL={url}", f"FLYWAY_PASSWORD={JOB_PASSWORD}", "FLYWAY_BASELINE_ON_MIGRATE=true", *maven)
     succeeds(shop.run(*command, "flyway:info", FLYWAY_USER=shop.app))  # This downloads the plugin.
     assert migrate_twice(Holders(shop, endpoint, True), (*command, "flyway:migrate"), fill=["FLYWAY_USER"]) == 700
     assert shop.sql("SELECT count(*) FROM flyway_schema_history WHERE version = '2' AND success") == [(1,)]

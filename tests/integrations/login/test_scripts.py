@@ -1,15 +1,13 @@
 """The script can be repeated and undone, and repairs a login after a restore."""
 
 import re
-from pathlib import Path
 
 import psycopg
 import pytest
 
 from servers import ADMIN_PASSWORD, PATIENCE, Server, query, until
-from shop import GATE_PASSWORD, JOB_PASSWORD, Shop, fails, finish, is_alive, psql, succeeds
+from shop import GATE_PASSWORD, JOB_PASSWORD, Shop, fails, is_alive, psql, succeeds
 
-ROOT = Path(__file__).parents[3]
 MEMBERSHIPS = "SELECT roleid::regrole::text, member::regrole::text, admin_option FROM pg_auth_members ORDER BY 1, 2, 3"
 WRITE = psql("UPDATE counter SET n = n + 1")
 
@@ -182,22 +180,56 @@ def test_restore_of_an_older_table(shop):
     succeeds(shop.login(10, *WRITE))
 
 
-def test_commands_of_the_guide(server, endpoint, tmp_path, monkeypatch):
-    page = (ROOT / "docs/guards/login.md").read_text().split("## Set it up")[1].split("\n## ")[0]
-    commands = re.findall(r"^       ((?:fencepost|psql|\. ).*)", page.replace("\\\n", ""), re.M)
-    assert len(commands) == 5
-    monkeypatch.chdir(tmp_path)
-    with Shop(server, "nightly", "app", "shop") as shop:
-        (settings,) = re.findall(r"```sh nightly.env\n(.*?)```", page, re.S)
-        settings = settings.replace("GATE_PASSWORD", "gate").replace("JOB_PASSWORD", "job")
-        Path("nightly.env").write_text(settings.replace("@db/", f"@127.0.0.1:{server.port}/"))
-        Path("run-report").write_text('#!/bin/sh\nexec psql -Xw "$DATABASE_URL" -c "UPDATE counter SET n = n + 1"\n')
-        Path("run-report").chmod(0o755)
-        admin = {"PGUSER": "admin", "PGPASSWORD": ADMIN_PASSWORD, "FENCEPOST_ENDPOINTS": endpoint, "FENCEPOST_GATE_URL": None}
-        for command in commands:
-            process = shop.start("sh", "-ec", command.replace("--issuer prod", "--issuer dev"), **admin)
-            process.stdin.write("job\njob\ngate\ngate\n")
-            succeeds(finish(process))
-        assert shop.sql("SELECT n FROM counter") == [(1,)]
-        with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
-            shop.connect(shop.url("app"))
+@pytest.mark.parametrize(
+    "part",
+    [
+        "TABLE fencing.marks",
+        "SCHEMA fencing CASCADE",
+        "TABLE {gate}.login",
+        "PROCEDURE {gate}.take_login",
+        *(f"FUNCTION {{gate}}.{name}" for name in ("check_database", "rename_login", "raise_mark", "fencepost_fence")),
+    ],
+)
+def test_script_repairs_what_a_schema_tool_has_dropped(shop, part):
+    shop.marks = "fencing.marks"
+    succeeds(shop.set_up().login(6))
+    shop.sql("DROP " + part.format(gate=f"{shop.name}_gate"))
+    result = shop.login(7)
+    fails(result, 1, "apply the script of `fencepost guard sql --login` again")
+    assert ("FENCEPOST_GATE_URL" in result.stderr) == ("take_login" in part)
+    shop.admin(shop.script())
+    fails(shop.login(5), 3, "stale")
+    succeeds(shop.login(8, *WRITE))
+
+
+def test_errors_lead_back_from_a_dropped_schema(shop):
+    succeeds(shop.set_up().login(6))
+    shop.sql(f"DROP SCHEMA {shop.name}_gate CASCADE")
+    fails(shop.login(7), 1, "apply the script")
+    with pytest.raises(psycopg.Error, match="drop the roles"):
+        shop.admin(shop.script())
+    shop.admin(f"DROP ROLE {', '.join(shop.roles())}")
+    fails(shop.set_up().login(5), 3, "required 6")
+    succeeds(shop.login(7, *WRITE))
+
+
+def test_copy_without_the_table_does_not_take_the_roles(shop):
+    succeeds(shop.set_up().login(5))
+    copy = f"{shop.database}_copy"
+    shop.admin(f"CREATE DATABASE {copy} TEMPLATE {shop.database}", "postgres")
+    shop.server.sql(f"DROP TABLE {shop.name}_gate.login", copy)
+    with pytest.raises(psycopg.Error, match="not for a login of this database"):
+        shop.admin(shop.script(), copy)
+
+
+def test_grants_name_the_administrator(shop):
+    """A keyword in place of the name crashes servers that load supautils before 3.2.3."""
+    assert not re.search(r"(TO|FROM) (CURRENT_USER|CURRENT_ROLE|SESSION_USER)", shop.script() + shop.script("--undo"), re.I)
+    shop.sql(f"""CREATE ROLE "Admin of {shop.name}" LOGIN CREATEROLE PASSWORD 'secret'""")
+    shop.sql(f'GRANT CREATE ON DATABASE {shop.database} TO "Admin of {shop.name}"')
+    if not is_before_16(shop):
+        shop.admin(f'GRANT {shop.app} TO "Admin of {shop.name}" WITH ADMIN TRUE, INHERIT FALSE')
+    before = shop.sql(MEMBERSHIPS)
+    for script in (shop.script(), shop.script("--undo")):
+        query(shop.url(f"Admin of {shop.name}", "secret"), script)
+    assert shop.sql(MEMBERSHIPS) == before

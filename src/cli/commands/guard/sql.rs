@@ -36,7 +36,7 @@ Examples:
   fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers --idle-timeout 30s
   fencepost guard sql --dialect postgres --guard-table fencing_marks \\
       --require-fence accounts --resource 'accounts/{id}'
-  fencepost guard sql --dialect postgres --guard-table fencing_marks \\
+  fencepost guard sql --dialect postgres --guard-table fencing.marks \\
       --login nightly --issuer prod --member-of app
   fencepost guard sql --dialect postgres --table accounts --add-column | psql -v ON_ERROR_STOP=1
   fencepost guard sql --dialect mariadb --table bank.accounts --key account_no --equal-tokens refuse

@@ -1,6 +1,7 @@
-//! The variables that make a command connect with the login, and fail if it uses other credentials.
+//! The variables and arguments that make a command connect with the login, and fail if it uses other credentials.
 
-use std::{env, ffi::OsString, process::Command};
+use std::ffi::{OsStr, OsString};
+use std::{env, process::Command};
 
 use super::gate_url;
 use crate::output::exit::{Failure, USAGE};
@@ -52,6 +53,16 @@ impl Environment {
             prefer_primary(command);
         }
     }
+}
+
+/// Replaces the placeholder only as the user of a URL, because a script for `sh -c` may contain `${login}`.
+pub(super) fn fill_argument(argument: &OsStr, login: &str) -> OsString {
+    let Some(text) = argument.to_str() else {
+        return argument.to_owned();
+    };
+    text.replace(&format!("://{PLACEHOLDER}:"), &format!("://{login}:"))
+        .replace(&format!("://{PLACEHOLDER}@"), &format!("://{login}@"))
+        .into()
 }
 
 /// Makes libpq skip standbys, unless the user has chosen otherwise. The gate cannot end a session on a standby.

@@ -20,6 +20,8 @@ const SCRIPT: &str = r#"CALL :"USER".take_login(:'resource', :'issuer', :'token'
 
 /// The procedure sends such a message before each step that may wait.
 const WAITING: &str = "fencepost: waiting for ";
+const APPLY_AGAIN: &str = "If a restore or a schema tool has dropped a part of the login, or its table of marks, \
+    apply the script of `fencepost guard sql --login` again.";
 const NOTICE_AFTER: Duration = Duration::from_secs(3);
 /// The exit code of psql if it has no connection, or has lost it.
 const NO_CONNECTION: i32 = 2;
@@ -165,10 +167,13 @@ fn explain(sqlstate: &str, psql_code: Option<i32>, messages: &[String]) -> Failu
     let failure = lines.fold(Failure::new(code, message), Failure::hint);
     match sqlstate {
         "ZF001" => failure.hint("The command did not start. Acquire the lock again."),
+        // The procedure has run, so the URL is right. It lacks a table, that table's row type, or a function.
+        "42P01" | "42704" => failure.hint(APPLY_AGAIN),
+        "42883" if !first.contains("take_login") => failure.hint(APPLY_AGAIN),
         // There is no such schema, or no such procedure.
-        "3F000" | "42883" => failure.hint(
-            "FENCEPOST_GATE_URL must name the role NAME_gate, and the database in which you have applied \
-             `fencepost guard sql --login NAME`.",
+        "3F000" | "42883" => failure.hint(APPLY_AGAIN).hint(
+            "Otherwise, FENCEPOST_GATE_URL must name the role NAME_gate, and the database in which you have \
+             applied that script.",
         ),
         _ => failure.hint("The command did not start."),
     }

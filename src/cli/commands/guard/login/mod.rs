@@ -12,7 +12,8 @@ use std::{ffi::OsString, os::unix::process::CommandExt as _, process::Command, t
 
 use fencepost_core::sequencer::Sequencer;
 
-use self::{environment::Environment, gate_url::GateUrl};
+use self::environment::{Environment, fill_argument};
+use self::gate_url::GateUrl;
 use super::held::held_locks;
 use crate::output::exit::{self, Failure, USAGE};
 use crate::session::{caller, shared_lock};
@@ -31,9 +32,12 @@ the primary. docs/guards/login.md has more.
 It needs psql, and the variable FENCEPOST_GATE_URL, such as postgres://nightly_gate:PASSWORD@db/shop. The usual \
 settings of psql apply, such as PGHOST and ~/.pgpass. The command does not inherit this variable.
 
-The command gets the login's name in PGUSER, and in place of {login} in DATABASE_URL. PGOPTIONS makes the server \
-refuse other users, and PGTARGETSESSIONATTRS avoids standbys. That check misses JDBC, asyncpg, superusers, and URLs \
-with the parameter `options`, so take the old password away from the job.
+The command gets the login's name in PGUSER, and in place of {login} in DATABASE_URL. In its arguments, {login} is \
+replaced only as the user of a URL. Other users of the machine can see arguments, so keep passwords out of them.
+
+PGOPTIONS makes the server refuse other users, and PGTARGETSESSIONATTRS avoids standbys. That check covers libpq, \
+node-postgres, pgx and lib/pq. It misses many other drivers, such as JDBC and Prisma's migrations, and also \
+superusers and URLs with the parameter `options`. So take the old password away from the job.
 
 Exit codes if the command has not started: 1 unexpected error; 2 usage; 3 refused, for example a stale token; 4 no \
 connection, or --wait has passed; 126 or 127 psql or the command cannot be run. Otherwise the exit code is the \
@@ -71,7 +75,8 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
 
     let (program, arguments) = args.command.split_first().expect("clap requires a command");
     let mut command = Command::new(program);
-    environment.export(&login, command.args(arguments));
+    command.args(arguments.iter().map(|it| fill_argument(it, &login)));
+    environment.export(&login, &mut command);
     Err(Failure::cannot_run(program, &command.exec()))
 }
 

@@ -12,8 +12,8 @@ use crate::session::shared_lock;
 #[group(conflicts_with_all = ["require_fence", "fence_function", "exempt_inserts", "exempt_columns", "observe", "idle_timeout"])]
 pub(in super::super) struct SetupArgs {
     /// Create the role NAME_0, which each holder renames to NAME_TOKEN, and the role NAME_gate, which may only call
-    /// the procedure that does so. NAME has up to 43 of the characters a to z, 0 to 9 and _. The table of marks is
-    /// created if it is missing
+    /// the procedure that does so. NAME has up to 43 of the characters a to z, 0 to 9 and _. The table of marks and
+    /// its schema are created if they are missing
     #[arg(long, value_name = "NAME")]
     login: Option<String>,
     /// Name of your cluster, as `fencepost status` shows it. The login refuses the tokens of other issuers

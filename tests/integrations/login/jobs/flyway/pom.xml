@@ -4,10 +4,6 @@
   <artifactId>migrations</artifactId>
   <version>1</version>
   <packaging>pom</packaging>
-  <properties>
-    <flyway.locations>filesystem:${project.basedir}</flyway.locations>
-    <flyway.baselineOnMigrate>true</flyway.baselineOnMigrate>
-  </properties>
   <build>
     <plugins>
       <plugin>

@@ -6,10 +6,12 @@
       HINT = 'Update the server. Earlier releases do not notice a job that uses other credentials.';
   ELSIF current_user = {app_name} AND NOT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) THEN
     RAISE invalid_grant_operation USING MESSAGE = 'fencepost: the role in --member-of cannot apply this, because it cannot grant itself',
-      HINT = 'Give the job a role that does not administer the database, or apply this as another role.';
+      HINT = 'Create a role for the job, give it the tables with ALTER TABLE ... OWNER TO, and name it in --member-of. '
+        || 'See docs/reference/login.md#if-you-have-only-one-role.';
   ELSIF version >= 160000 AND NOT pg_has_role({app_name}, 'MEMBER WITH ADMIN OPTION') THEN
     RAISE insufficient_privilege USING MESSAGE = 'fencepost: ' || current_user || ' may not grant the role ' || {app_name},
-      HINT = concat('As the creator of that role, run: GRANT ', quote_ident({app_name}), ' TO ', quote_ident(current_user), ' WITH ADMIN OPTION');
+      HINT = concat('As the creator of that role, run: GRANT ', quote_ident({app_name}), ' TO ', quote_ident(current_user), ' WITH ADMIN OPTION'),
+      DETAIL = 'If you cannot act as its creator, give the tables to a new role. See docs/reference/login.md#if-you-have-only-one-role.';
   END IF;
   /* Each of two logins would leave the sessions of the other running. */
   culprit := (SELECT min(nspname::text) FROM pg_namespace
@@ -17,7 +19,7 @@
   IF culprit IS NOT NULL THEN
     RAISE duplicate_object USING MESSAGE = 'fencepost: this lock already has a login, with the gate ' || culprit || '; all its holders must use that one';
   END IF;
-
+{check_policies}
   /* The owner runs the routines. It cannot log in, because CREATEROLE is nearly a superuser before PostgreSQL 16. */
   IF '{name}_gate_owner' <> ALL (roles) THEN
     CREATE ROLE "{name}_gate_owner" NOLOGIN CREATEROLE;
@@ -38,7 +40,6 @@
 
   /* As their owner, so that the default privileges of other roles do not apply to the new objects. */
   SET LOCAL ROLE "{name}_gate_owner";
-  COMMENT ON SCHEMA "{name}_gate" IS {comment};
   CREATE TABLE IF NOT EXISTS "{name}_gate".login (
     resource text COLLATE "C" PRIMARY KEY,
     issuer text COLLATE "C" NOT NULL,
@@ -49,7 +50,10 @@
     evicted boolean NOT NULL DEFAULT false
   );
   SELECT * INTO stored FROM "{name}_gate".login FOR UPDATE;
-  IF NOT FOUND AND cardinality(roles) > 0 THEN
+  /* If only the table was dropped, the schema shows that the roles belong here, unless another database has it too. */
+  IF NOT FOUND AND cardinality(roles) > 0 AND (obj_description(gate_schema, 'pg_namespace') IS DISTINCT FROM {comment}
+    OR EXISTS (SELECT FROM pg_shdepend JOIN pg_database d ON d.oid = dbid
+      WHERE refobjid = '{name}_gate_owner'::regrole AND datname <> current_database())) THEN
     RAISE duplicate_object USING MESSAGE = 'fencepost: these roles exist, but not for a login of this database: ' || array_to_string(roles, ', '),
       HINT = 'All databases of a server share its roles. Choose another name for --login, or drop the roles if nothing uses them.';
   ELSIF NOT FOUND THEN
@@ -57,9 +61,11 @@
   ELSIF (stored.resource, stored.issuer, stored.member_of) <> ({resource}, {issuer}, {app_name}) THEN
     RAISE duplicate_object USING MESSAGE = concat('fencepost: the login {name} exists with the resource ', to_json(stored.resource),
       ', the issuer ', to_json(stored.issuer), ' and the role ', to_json(stored.member_of), '; to change them, apply --undo first');
-  ELSIF cardinality(logins) > 1 THEN
+  END IF;
+  IF cardinality(logins) > 1 THEN
     RAISE duplicate_object USING MESSAGE = 'fencepost: only one of these roles may exist: ' || array_to_string(logins, ', ');
   END IF;
+  COMMENT ON SCHEMA "{name}_gate" IS {comment};
   /* After a restore, either the role or the table can have the higher token. */
   UPDATE "{name}_gate".login SET token = substring(logins[1], '[0-9]+$')::bigint, evicted = false
     WHERE token < substring(logins[1], '[0-9]+$')::bigint;
@@ -125,6 +131,16 @@
   REVOKE CREATE ON SCHEMA "{name}_gate" FROM {app};
 
   IF to_regclass({marks}) IS NULL THEN
+    IF gate_schema IS NOT NULL THEN
+      RAISE WARNING USING MESSAGE = 'fencepost: the login {name} now uses the new, empty table of marks ' || {marks},
+        HINT = 'If your fenced transactions use another table, apply this again with that --guard-table.';
+    END IF;
+    IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = {marks_schema}) THEN
+      CREATE SCHEMA {marks_schema_name} AUTHORIZATION {app};
+    ELSIF {marks_schema} = 'public' AND NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = to_regnamespace('public')) THEN
+      RAISE WARNING USING MESSAGE = 'fencepost: the schema public is no longer empty, so Flyway and Prisma will refuse their first migration',
+        HINT = 'Drop the new table, and apply this again with --guard-table fencing.marks. A baseline would skip that migration.';
+    END IF;
     /* If possible, the application owns the marks, so that its migrations can change them. */
     IF has_schema_privilege({app_name}, {marks_schema}, 'CREATE') THEN
       SET LOCAL ROLE {app};

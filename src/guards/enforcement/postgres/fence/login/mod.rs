@@ -33,8 +33,10 @@ pub(in crate::enforcement) fn apply(plan: &LoginScript) -> String {
         marks = regclass(marks),
         marks_table = marks.quoted(),
         marks_schema = marks.postgres_schema().literal(),
+        marks_schema_name = marks.postgres_schema().quoted(),
         create_marks = create_marks(Dialect::Postgres, &marks.quoted()),
         check_marks = checks::marks(&plan.marks),
+        check_policies = include_str!("check_policies.sql"),
         borrow_roles = include_str!("borrow_roles.sql"),
         routines = indent(&routines(name, marks)),
     );

@@ -6,8 +6,9 @@ BEGIN
     RAISE object_not_in_prerequisite_state USING
       MESSAGE = 'fencepost: the login {name} belongs to ' || coalesce('the database ' || (SELECT database FROM "{name}_gate".login), 'another database'),
       HINT = 'In a copy, apply --undo, and choose another name for --login. If the database was renamed or replaced, run this as its '
-        || 'administrator: GRANT {name}_gate_owner TO CURRENT_USER; UPDATE {name}_gate.login SET database = current_database(); '
-        || 'REVOKE {name}_gate_owner FROM CURRENT_USER';
+        || 'administrator: DO $$ BEGIN EXECUTE ''GRANT {name}_gate_owner TO '' || quote_ident(current_user); '
+        || 'UPDATE {name}_gate.login SET database = current_database(); '
+        || 'EXECUTE ''REVOKE {name}_gate_owner FROM '' || quote_ident(current_user); END $$';
   END IF;
 END
 $body$;

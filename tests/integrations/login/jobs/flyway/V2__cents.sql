@@ -1,2 +1,0 @@
-SELECT slow(1);
-UPDATE prices SET cents = cents * 100;
