@@ -48,7 +48,10 @@ func (conn *connection) checkAcceptance() {
 		case r.permit.hasLeft.Load():
 		case isIdle && sample.sentAt > r.sentAt, newestWork > r.sentAt:
 			r.permit.leave(conn.signalOfDuration(r.sentAt, r.permit.window), nil)
-		case now-r.sentAt >= maxAcceptTime:
+		case now-r.sentAt < maxAcceptTime:
+		case sample != nil && sample.sentAt > r.sentAt: // The node answers, so the calls behind keep their time.
+			r.permit.leave(signalDelayed, nil)
+		default:
 			r.permit.leave(signalNone, nil)
 		}
 		return r.permit.hasLeft.Load()

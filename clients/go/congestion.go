@@ -23,8 +23,8 @@ const (
 	promptCall = 250 * time.Millisecond
 	// lateCall leaves time for a claim, and for the probes of a waiter.
 	lateCall = 500 * time.Millisecond
-	// maxIdleDelay is the queueing delay above which a node counts as congested.
-	maxIdleDelay = 30 * time.Millisecond
+	// maxIdleDelay is the queueing delay above which a node counts as congested. Less may be jitter.
+	maxIdleDelay = 100 * time.Millisecond
 	// delayRefresh is the age at which a slow call measures the delay again. It is valid for twice as long.
 	delayRefresh = 2 * time.Second
 	// fastestMemory lets a connection notice that its link has become slower.
@@ -44,7 +44,7 @@ type delayMeter struct {
 
 type delaySample struct {
 	sentAt, endedAt, delay time.Duration
-	isCongested            bool
+	isCongested, isLeader  bool
 }
 
 func (m *delayMeter) noteCall(sentAt, now time.Duration) {
@@ -59,12 +59,12 @@ func (m *delayMeter) noteCallLocked(sentAt, now time.Duration) {
 	}
 }
 
-func (m *delayMeter) noteStatus(sentAt, now time.Duration) {
+func (m *delayMeter) noteStatus(sentAt, now time.Duration, isLeader bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.noteCallLocked(sentAt, now)
 	delay := now - sentAt - m.fastest
-	m.latest = &delaySample{sentAt, now, delay, delay > maxIdleDelay+m.fastest/4} // A long link also has more jitter.
+	m.latest = &delaySample{sentAt, now, delay, delay > maxIdleDelay+m.fastest/4, isLeader} // A long link also has more jitter.
 }
 
 // sample returns the latest one, or nil if there is no valid one.

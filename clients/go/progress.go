@@ -23,8 +23,12 @@ const (
 	completionWindow = 500 * time.Millisecond
 	// slowFactor times the last gap between completions, or the last queueing delay, is how long the next may take.
 	slowFactor = 4
-	// gapMemory is how long a gap sets the timeout of new work.
-	gapMemory = 10 * time.Second
+	// latencyMemory is how long the duration of one call sets the timeout of the next.
+	latencyMemory = 10 * time.Second
+	// maxUrgentTimeout is the longest silence that a slow node gets for an urgent call. Others wait for the lock.
+	maxUrgentTimeout = 2 * time.Second
+	// maxProbeTimeout leaves a waiter time to reconnect within 1.5 s, with the pause before its probe.
+	maxProbeTimeout = 900 * time.Millisecond
 	// maxSlowTimeout is how long the progress of a node can extend an attempt.
 	maxSlowTimeout = 5 * time.Second
 	// balancerMemory is how long a connection counts as one to a load balancer.
@@ -91,19 +95,17 @@ func (p *progress) expiry(sentAt, timeout time.Duration, isUrgent bool) time.Dur
 	defer p.mu.Unlock()
 	restartedAt, clumpDue := max(sentAt, p.completedAt), p.gapEndedAt+p.allowedGap
 	if isUrgent {
-		clumpDue = min(clumpDue, restartedAt+2*timeout) // Others wait for the lock, also if the node is dead.
-	} else if sentAt-p.gapEndedAt < gapMemory {
-		clumpDue = max(clumpDue, sentAt+p.allowedGap)
+		clumpDue = min(clumpDue, restartedAt+maxUrgentTimeout)
 	}
 	return max(restartedAt+timeout, clumpDue)
 }
 
 // isStuck reports whether calls that were sent well after an attempt have overtaken it, which RACK takes for
-// a loss in TCP. It then waits in no queue. Behind a load balancer, its node may be dead.
+// a loss in TCP. Behind a load balancer, its node may then be dead. A claim or a release cannot wait until a
+// load balancer has been noticed.
 func (conn *connection) isStuck(sentAt, timeout time.Duration, isUrgent bool) bool {
 	work, urgent := conn.progress.newest()
-	// Urgent calls also pass new work that only waits for its turn.
-	return work > sentAt+timeout/2 || isUrgent && urgent > sentAt+timeout/2
+	return max(work, urgent) > sentAt+timeout/2 && (isUrgent || conn.responders.areSeveral())
 }
 
 // sendWhileAlive makes an attempt whose timeout follows the progress of the node. Until then, the request
@@ -114,9 +116,7 @@ func (conn *connection) sendWhileAlive(ctx context.Context, sentAt, timeout time
 	timer := time.AfterFunc(max(sentAt+timeout-conn.router.now(), time.Millisecond), func() {
 		for ctx.Err() == nil {
 			rest := conn.progress.expiry(sentAt, timeout, isUrgent) - conn.router.now()
-			// A claim or a release cannot wait until a load balancer has been noticed.
-			mayBeElsewhere := isUrgent || conn.responders.areSeveral()
-			if rest <= 0 || mayBeElsewhere && conn.isStuck(sentAt, timeout, isUrgent) {
+			if rest <= 0 || conn.isStuck(sentAt, timeout, isUrgent) {
 				cancel(errStalled)
 			}
 			sleep(ctx, min(rest, timeout/2))
@@ -128,6 +128,22 @@ func (conn *connection) sendWhileAlive(ctx context.Context, sentAt, timeout time
 		err = errStalled
 	}
 	return result, err
+}
+
+// A latency is the duration of a client's latest completed call without a wait. Slow commits make every node slow.
+type latency struct{ took, endedAt atomic.Int64 }
+
+func (l *latency) note(sentAt, now time.Duration) {
+	l.took.Store(int64(now - sentAt))
+	l.endedAt.Store(int64(now))
+}
+
+// timeout returns the least that the next attempt should get.
+func (l *latency) timeout(now time.Duration) time.Duration {
+	if now-time.Duration(l.endedAt.Load()) >= latencyMemory {
+		return 0
+	}
+	return min(time.Duration(l.took.Load())*3/2, maxSlowTimeout)
 }
 
 // responders notices that different nodes answer on one connection, as they do behind a load balancer.

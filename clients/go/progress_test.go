@@ -63,9 +63,9 @@ func (f *fake) retryDelay(method string) time.Duration {
 	return calls[len(calls)-1].at - calls[len(calls)-2].at
 }
 
-func TestTimeoutOfNewWorkFollowsTheLastGap(t *testing.T) {
+func TestTimeoutOfNewWorkFollowsTheLastCall(t *testing.T) {
 	for _, c := range []struct{ gap, pause, want time.Duration }{
-		{100 * ms, 0, 1000 * ms}, {600 * ms, 0, 2400 * ms}, {900 * ms, gapMemory - ms, 3600 * ms}, {900 * ms, gapMemory, 1000 * ms},
+		{100 * ms, 0, 1000 * ms}, {600 * ms, 0, 2400 * ms}, {900 * ms, latencyMemory - ms, 1350 * ms}, {900 * ms, latencyMemory, 1000 * ms},
 	} {
 		simulate(t, on("Inspect", func(e *exchange) { e.delay(map[int]time.Duration{1: c.gap, 2: time.Hour}[e.number]) }), func(f *fake) {
 			equal(f, f.inspectCode(), codes.OK)
@@ -278,15 +278,56 @@ func TestProbeWithoutAnAnswerFailsDespiteCompletedCalls(t *testing.T) {
 	})
 }
 
-func TestWaiterStaysAtANodeThatAnswersItsProbesLate(t *testing.T) {
+func TestWaiterStaysAtALeaderThatAnswersItsProbesLate(t *testing.T) {
 	simulate(t, func(e *exchange) {
 		if e.is("Acquire", 1) {
 			e.delay(8 * time.Second)
 		} else if e.method == "Status" && e.at > 0 {
+			e.header.NodeId, e.header.Leader.NodeId = uint64(e.node), 1
 			e.delay(min(e.at/2, 1500*ms))
 		}
 	}, func(f *fake) {
 		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
 		f.wantNodesOf("Acquire", 1)
+	})
+}
+
+func TestLateProbeBeforeAFreezeCostsNoPositionAndNoGrant(t *testing.T) {
+	const frozenAt = 3450 * ms
+	for _, isGranted := range []bool{false, true} {
+		simulate(t, func(e *exchange) {
+			switch {
+			case e.node == 1 && e.at >= frozenAt, e.is("Acquire", 1) && !isGranted:
+				e.hang()
+			case e.is("Acquire", 1):
+				e.delay(frozenAt - e.at)
+				e.grantFromQueue()
+			case e.method == "Status" && e.node == 1 && e.at >= 3*time.Second:
+				e.delay(frozenAt - ms - e.at)
+			}
+		}, func(f *fake) {
+			f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
+			if isGranted {
+				between(f, f.retryDelay("Renew"), urgentTimeout, urgentTimeout+minPause)
+			} else {
+				between(f, f.last("Acquire").at-frozenAt, time.Second, 1500*ms)
+			}
+		})
+	}
+}
+
+func TestAcquireLeavesAFrozenStreamBehindALoadBalancer(t *testing.T) {
+	oneNode.simulate(t, func(e *exchange) {
+		if e.header.NodeId = uint64(1 + e.number%2); e.stream == 1 && e.at >= 5*time.Second {
+			e.hang()
+		}
+	}, func(f *fake) {
+		f.openStream()
+		for n := range 3 { // Their renewals reach the other nodes.
+			go f.Hold(f.Context(), fmt.Sprint("long/", n), workFor(time.Minute), WithTTL(2*time.Second))
+			time.Sleep(200 * ms)
+		}
+		time.Sleep(5 * time.Second)
+		f.wantError(f.holdWithin(1600*ms, "r"), nil)
 	})
 }

@@ -47,6 +47,7 @@ type router struct {
 	failedAt    recent               // the last failure, unless a node has answered since
 	searching   atomic.Bool
 	budget      retryBudget
+	latency     latency
 
 	// open ends after the last release, which may still need a lookup.
 	open       context.Context

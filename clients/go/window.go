@@ -15,6 +15,8 @@ const (
 	maxAttempts = 128
 	maxWindow   = 2 * maxAttempts
 	minWindow   = 4
+	// congestionMemory is how long the window stays small if the client has too few calls to grow it.
+	congestionMemory = 10 * time.Second
 )
 
 // A lane says in which order the window admits an attempt.
@@ -45,21 +47,22 @@ const (
 // client, where they cost the nodes nothing, cannot time out, and delay no renewal. Without it, the
 // retries of those calls would keep the cluster overloaded after the cause has gone.
 //
-// It starts at its maximum, so that it costs a healthy cluster no round trip. In one round trip, it can
-// double or halve.
+// It starts at its maximum, so that it costs a healthy cluster no round trip. While it is full, it can double
+// or halve in one round trip.
 type window struct {
 	// hasScout is set while one call repeats its timeouts without waiting for the window. Its backoff finds
 	// the next node, or the timeout that a slow cluster needs. Calls that take turns would be too slow at that.
 	hasScout atomic.Bool
 
 	mu           sync.Mutex
-	size         float64 // from minWindow to maxWindow
-	work, urgent int     // the permits of this generation: those of new work, and all others
-	generation   int     // counts the collapses
+	size         float64       // from minWindow to maxWindow
+	permits      [laneNone]int // those of this generation that are in use
+	generation   int           // counts the collapses
 	queues       [laneImmediate]list.List
 	failure      error     // of the last attempt, if none has completed since
 	progressAt   time.Time // when the last attempt completed
-	admittedAt   time.Time
+	admittedAt   time.Time // the last time in a lane that can wait
+	shrunkAt     time.Time
 	isPersisting bool // a call of persist is scheduled
 }
 
@@ -82,7 +85,10 @@ func (w *window) enter(ctx context.Context, lane lane, deadline *time.Time) (*pe
 	p := &permit{window: w, lane: lane}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.hasRoomLocked(lane) { // Then the queue of this lane, and each one ahead of it, is empty.
+	if w.size < maxWindow && !w.hasQueueLocked() && time.Since(w.shrunkAt) >= congestionMemory {
+		w.size = maxWindow
+	}
+	if w.hasRoomLocked(lane) { // Then no call waits in this lane.
 		w.admitLocked(p)
 		return p, nil
 	}
@@ -118,21 +124,23 @@ func (w *window) hasRoomLocked(lane lane) bool {
 	case laneImmediate:
 		return true
 	case laneCleanup:
-		return w.urgent < min(int(w.size), maxAttempts)
+		return w.permits[laneCleanup] < min(int(w.size), maxAttempts)
 	}
-	return w.work < min(int(w.size)-w.urgent, maxAttempts)
+	return w.inUseLocked() < int(w.size) && w.newWorkLocked() < maxAttempts
 }
 
-func (w *window) counterLocked(lane lane) *int {
-	if lane >= laneCleanup {
-		return &w.urgent
-	}
-	return &w.work
+func (w *window) newWorkLocked() int { return w.permits[laneNew] + w.permits[laneBegun] }
+
+func (w *window) inUseLocked() int {
+	return w.newWorkLocked() + w.permits[laneCleanup] + w.permits[laneImmediate]
 }
 
 func (w *window) admitLocked(p *permit) {
-	*w.counterLocked(p.lane)++
-	p.generation, p.inOutage, w.admittedAt = w.generation, w.failure != nil, time.Now()
+	w.permits[p.lane]++
+	p.generation, p.inOutage = w.generation, w.failure != nil
+	if p.lane != laneImmediate {
+		w.admittedAt = time.Now()
+	}
 	if p.admitted != nil {
 		close(p.admitted)
 	}
@@ -174,10 +182,11 @@ func (w *window) hasQueue() bool {
 func (w *window) isInUse() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.work+w.urgent > minWindow || w.hasQueueLocked()
+	return w.inUseLocked() > minWindow || w.hasQueueLocked()
 }
 
-// leave frees the room of an attempt, and adjusts the window. Later calls do nothing.
+// leave frees the room of an attempt, and adjusts the window. A permit leaves only once, so the
+// result of a waiter that the node has accepted earlier changes nothing.
 func (p *permit) leave(s signal, failure error) {
 	if p.hasLeft.Swap(true) {
 		return
@@ -192,13 +201,25 @@ func (p *permit) leave(s signal, failure error) {
 		w.failure = failure
 	}
 	if p.generation == w.generation {
-		inProgress := w.work + w.urgent
-		*w.counterLocked(p.lane)--
+		inUse := w.inUseLocked()
+		w.permits[p.lane]--
 		// Urgent calls pass the node's queue, so they say nothing about the new work in it.
-		if s != signalPrompt || p.lane < laneCleanup || w.work == 0 {
-			w.adjustLocked(s, inProgress)
+		if s != signalPrompt || p.lane < laneCleanup || w.newWorkLocked() == 0 {
+			w.adjustLocked(s, inUse)
 		}
 	}
+	w.admitQueuedLocked()
+}
+
+// open restores the largest size, for the last releases of a client.
+func (w *window) open() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.size = maxWindow
+	w.admitQueuedLocked()
+}
+
+func (w *window) admitQueuedLocked() {
 	for lane := laneCleanup; lane >= laneNew; lane-- {
 		for w.queues[lane].Len() > 0 && w.hasRoomLocked(lane) {
 			w.admitFirstLocked(lane)
@@ -206,17 +227,17 @@ func (p *permit) leave(s signal, failure error) {
 	}
 }
 
-func (w *window) adjustLocked(s signal, inProgress int) {
+func (w *window) adjustLocked(s signal, inUse int) {
 	switch s {
 	case signalPrompt:
 		w.size = min(w.size+1, maxWindow)
 	case signalLate, signalOverloaded:
 		// Only the part of the window that is in use has caused the queue.
-		w.size = max(min(w.size, float64(2*inProgress))-0.5, minWindow)
+		w.size, w.shrunkAt = max(min(w.size, float64(2*inUse))-0.5, minWindow), time.Now()
 	case signalTimeout:
-		if w.size > minWindow {
+		if w.shrunkAt = time.Now(); w.size > minWindow {
 			// The other attempts in progress count as lost. At a dead node, they would delay the failover.
-			w.size, w.work, w.urgent = minWindow, 0, 0
+			w.size, w.permits = minWindow, [laneNone]int{}
 			w.generation++
 		}
 	}

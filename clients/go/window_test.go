@@ -211,3 +211,83 @@ func TestCallersOfACongestedClientTryDifferentSlots(t *testing.T) {
 		between(f, int(f.last("List").request.(*pb.ListRequest).PageSize), maxSlots+1, 127)
 	})
 }
+
+func TestSteadyLoadKeepsUpWhenCommitsBecomeSlowerThanTheTimeout(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.at > 2*time.Second && e.method != "Status" {
+			e.delay(1100 * ms)
+		}
+	}, func(f *fake) {
+		var group sync.WaitGroup
+		for n := range 1500 {
+			group.Go(func() { f.wantError(f.holdWithin(20*time.Second, fmt.Sprint("job/", n)), nil) })
+			time.Sleep(20 * ms)
+		}
+		group.Wait()
+	})
+}
+
+func TestSlowerLinkIsNoCongestion(t *testing.T) {
+	var extra atomic.Int64
+	setup{latency: func() time.Duration { return 2*ms + time.Duration(extra.Load()) }}.simulate(t, slowDisks(300*ms), func(f *fake) {
+		f.holdTogether(1)
+		extra.Store(int64(80 * ms))
+		f.holdTogether(1000)
+		between(f, f.elapsed(), 5*time.Second, 8*time.Second)
+	})
+}
+
+func TestQuietClientForgetsACollapse(t *testing.T) {
+	simulate(t, on("Inspect", func(e *exchange) { e.delay(300 * ms) }), func(f *fake) {
+		f.collapseWindow()
+		time.Sleep(congestionMemory)
+		f.inspectTogether(maxAttempts)
+		equal(f, f.elapsed(), congestionMemory+300*ms)
+	})
+}
+
+func TestCloseReleasesAllLeasesDespiteACollapse(t *testing.T) {
+	simulate(t, on("Release", func(e *exchange) { e.delay(700 * ms) }), func(f *fake) {
+		for n := range 1500 {
+			go f.Hold(f.Context(), fmt.Sprint("job/", n), workFor(time.Hour), WithTTL(time.Hour))
+		}
+		time.Sleep(time.Second)
+		f.collapseWindow()
+		f.Close()
+		equal(f, len(f.calls("Release")), 1500)
+	})
+}
+
+func TestReleaseDoesNotWaitBehindWaitersThatReconnect(t *testing.T) {
+	simulate(t, nil, func(f *fake) {
+		f.wantError(f.run(func(context.Context, *Lease) error {
+			for range 2 * maxWindow {
+				f.window.enter(f.Context(), laneImmediate, nil)
+			}
+			return nil
+		}), nil)
+		equal(f, f.elapsed(), 0)
+	})
+}
+
+func TestCandidatesInTheQueueOfTheWindowReportAnOutage(t *testing.T) {
+	var reporting sync.Map
+	listener := func(e Event) { reporting.Store(e.Resource, e.Kind == EventNotAcquired) }
+	setup{config: Config{Listener: listener}}.simulate(t, func(e *exchange) {
+		if e.at > 0 {
+			e.hang()
+		}
+	}, func(f *fake) {
+		equal(f, f.inspectCode(), codes.OK)
+		time.Sleep(ms)
+		f.collapseWindow()
+		for n := range 50 {
+			go f.Lead(f.Context(), fmt.Sprint("job/", n), f.mustNotRun)
+		}
+		time.Sleep(12 * time.Second)
+		for n := range 50 {
+			hasReported, _ := reporting.Load(fmt.Sprint("job/", n))
+			equal(f, hasReported, any(true))
+		}
+	})
+}
