@@ -63,7 +63,7 @@ pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<CallsReport, Benc
         ttl: settings.ttl,
         prefix: settings.prefix.clone(),
     };
-    let before = UsageSample::take(&settings.metrics).await?;
+    let before = UsageSample::take(fleet, &settings.metrics).await?;
     let started = fleet.client.now();
     let window = Window::after(started, settings.warm_up, settings.duration);
     let stats = Arc::new(Mutex::new(Stats::new(load.operation)));
@@ -71,7 +71,7 @@ pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<CallsReport, Benc
     let now = fleet.client.now();
     // The usage includes the warm-up.
     let spent = before
-        .usage_since(&settings.metrics, now.since(started))
+        .usage_since(fleet, &settings.metrics, now.since(started))
         .await?;
     let stats = load::lock(&stats);
     let (operations, took) = (stats.count(), window.measured_until(now));

@@ -65,14 +65,14 @@ pub async fn run(
     fleet: &Fleet,
     on_round: impl Fn(&ChurnRound),
 ) -> Result<ChurnReport, BenchError> {
-    let before = UsageSample::take(&settings.metrics).await?;
+    let before = UsageSample::take(fleet, &settings.metrics).await?;
     let mut rounds = vec![ChurnRound::after(settings, 0, &before)];
     for round in 1..=settings.rounds {
         cycles(settings, fleet, round).await?;
         watches(settings, fleet, round).await?;
         waits(settings, fleet, round).await?;
         tokio::time::sleep(SETTLE_TIME).await;
-        let sample = UsageSample::take(&settings.metrics).await?;
+        let sample = UsageSample::take(fleet, &settings.metrics).await?;
         let done = ChurnRound::after(settings, round, &sample);
         on_round(&done);
         rounds.push(done);
@@ -101,7 +101,7 @@ fn done_after(all: u32, round: u32, rounds: u32) -> u32 {
 }
 
 async fn cycles(settings: &Settings, fleet: &Fleet, round: u32) -> Result<(), BenchError> {
-    let prefix = format!("{}-cycle-{round}", settings.prefix);
+    let prefix = format!("{}/cycle-{round}", settings.prefix);
     let cycle = move |client: Client, number| {
         let names = LeaseNames::new(&prefix, number);
         async move {
@@ -122,7 +122,7 @@ async fn cycles(settings: &Settings, fleet: &Fleet, round: u32) -> Result<(), Be
 async fn watches(settings: &Settings, fleet: &Fleet, round: u32) -> Result<(), BenchError> {
     let prefix = settings.prefix.clone();
     let open = move |client: Client, number: u32| {
-        let mut watch = client.watch(WatchOptions::prefix(format!("{prefix}-watched-{number}/")));
+        let mut watch = client.watch(WatchOptions::prefix(format!("{prefix}/watched-{number}/")));
         async move {
             match watch.next().await {
                 Some(Ok(_)) => Ok(()),
@@ -146,7 +146,7 @@ async fn waits(settings: &Settings, fleet: &Fleet, round: u32) -> Result<(), Ben
     if count == 0 {
         return Ok(());
     }
-    let prefix = format!("{}-waited", settings.prefix);
+    let prefix = format!("{}/waited", settings.prefix);
     let blocked = LeaseNames::new(&prefix, 0)?;
     let client = fleet.client.clone();
     let ttl = Ttl::try_from(WAIT).unwrap_or_default();

@@ -20,7 +20,7 @@ pub enum BenchError {
     #[error("the prefix does not fit: {0}")]
     InvalidPrefix(String),
     /// A node did not return its metrics.
-    #[error("cannot read http://{address}/metrics: {error}")]
+    #[error("cannot read {address}/metrics: {error}")]
     Metrics { address: String, error: io::Error },
     /// The process cannot listen for Ctrl-C.
     #[error(transparent)]

@@ -82,7 +82,7 @@ struct EndCounts {
 /// Acquires leases on all streams of `fleet`, and lets them expire together.
 pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<ExpireReport, BenchError> {
     let client = fleet.client.clone();
-    let prefix = format!("{}-due", settings.prefix);
+    let prefix = format!("{}/due", settings.prefix);
     let setup_ttl = Ttl::from_ms(SETUP_TTL_MS).unwrap_or_default();
     let leases = fleet
         .acquire_leases(&prefix, settings.leases, setup_ttl)
@@ -91,7 +91,7 @@ pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<ExpireReport, Ben
     let opened = watch.next().await;
     opened.transpose()?;
 
-    let before_deadlines = UsageSample::take(&settings.metrics).await?;
+    let before_deadlines = UsageSample::take(fleet, &settings.metrics).await?;
     let mut due = set_deadlines(settings, fleet, leases).await?;
     let first = due.values().min().copied().unwrap_or_else(|| client.now());
     let last = due.values().max().copied().unwrap_or(first);
@@ -109,7 +109,7 @@ pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<ExpireReport, Ben
         // Ctrl-C can end the measurement before the first deadline.
         let wait = first.since(client.now());
         tokio::time::timeout(wait, finished.notified()).await.ok();
-        UsageSample::take(&settings.metrics).await
+        UsageSample::take(fleet, &settings.metrics).await
     };
     let collecting = async {
         let ends = collect_ends(fleet, &mut watch, &mut due, window.end).await?;
@@ -121,7 +121,7 @@ pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<ExpireReport, Ben
     let (mut before, (ends, time)) = tokio::try_join!(sampling, collecting)?;
     // Leases already expire while that sample is read.
     before.count_entries_from(&before_deadlines, "expire");
-    let spent = before.usage_since(&settings.metrics, time).await?;
+    let spent = before.usage_since(fleet, &settings.metrics, time).await?;
     let (renewing, acquiring) = (load::lock(&renewing), load::lock(&acquiring));
     let mut errors = renewing.errors.by_kind().clone();
     for (kind, count) in acquiring.errors.by_kind() {
@@ -210,7 +210,7 @@ fn start_background_load(
         concurrency,
         resources: concurrency,
         ttl: settings.ttl,
-        prefix: format!("{}-{}", settings.prefix, operation.as_str()),
+        prefix: format!("{}/{}", settings.prefix, operation.as_str()),
     };
     let stats = Arc::new(Mutex::new(Stats::new(operation)));
     let workers = load::start(&load, &fleet.client, window, &stats)?;

@@ -1,6 +1,7 @@
 //! Many clients with separate connections, like separate processes.
 
 use std::fmt;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -17,6 +18,8 @@ use crate::progress::with_progress;
 /// How many setup calls run at a time, over all clients.
 const SETUP_CALLS_MAX: u32 = 256;
 
+type TlsExchange = dyn Fn(&str, &str) -> io::Result<String> + Send + Sync;
+
 /// The clients of a load, and where its progress goes.
 pub struct Fleet {
     /// The main client, for status calls, watches and single calls.
@@ -25,6 +28,7 @@ pub struct Fleet {
     pub(crate) clients: Vec<Client>,
     /// The status before the load.
     pub(crate) status: NodeStatus,
+    pub(crate) tls_exchange: Option<Arc<TlsExchange>>,
     progress: fn(fmt::Arguments<'_>),
 }
 
@@ -65,8 +69,18 @@ impl Fleet {
             status: client.status().await?,
             client,
             clients: streams,
+            tls_exchange: None,
             progress,
         })
+    }
+
+    /// Reads the metrics of the nodes over TLS. `exchange` gets an address and a request, and blocks until it has the
+    /// whole response.
+    pub fn use_tls_for_metrics(
+        &mut self,
+        exchange: impl Fn(&str, &str) -> io::Result<String> + Send + Sync + 'static,
+    ) {
+        self.tls_exchange = Some(Arc::new(exchange));
     }
 
     pub(crate) fn streams(&self) -> u32 {

@@ -105,13 +105,13 @@ pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<HandoverReport, B
         open_watch(fleet, &resource).await?,
         Arc::clone(&stats),
     ));
-    let before = UsageSample::take(&settings.metrics).await?;
+    let before = UsageSample::take(fleet, &settings.metrics).await?;
     let started = client.now();
     let window = Window::after(started, settings.warm_up, settings.duration);
     run_clients(settings, fleet, &resource, window, &stats).await?;
     let now = client.now();
     let spent = before
-        .usage_since(&settings.metrics, now.since(started))
+        .usage_since(fleet, &settings.metrics, now.since(started))
         .await?;
     wait_for_watch(&stats).await;
     watching.abort();

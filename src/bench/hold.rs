@@ -97,7 +97,7 @@ pub async fn run(
 
 /// Acquires all leases. The client library renews them in the background.
 async fn hold_all(settings: &Settings, fleet: &Fleet) -> Result<Vec<HeldLock>, BenchError> {
-    let (prefix, ttl) = (format!("{}-held", settings.prefix), settings.ttl);
+    let (prefix, ttl) = (format!("{}/held", settings.prefix), settings.ttl);
     let hold = move |client: Client, number| {
         let names = LeaseNames::new(&prefix, number);
         async move {
@@ -155,7 +155,7 @@ async fn measure_acquires(
         concurrency: settings.concurrency,
         resources: settings.concurrency,
         ttl: Ttl::default(),
-        prefix: format!("{}-beside", settings.prefix),
+        prefix: format!("{}/beside", settings.prefix),
     };
     let stats = Arc::new(Mutex::new(Stats::new(load.operation)));
     let warm_up = settings.beside / 10;
@@ -201,7 +201,7 @@ impl RenewalPeriod {
     async fn begin(settings: &Settings, fleet: &Fleet) -> Result<Self, BenchError> {
         Ok(Self {
             log_index: log_index(fleet).await?,
-            before: UsageSample::take(&settings.metrics).await?,
+            before: UsageSample::take(fleet, &settings.metrics).await?,
             started: fleet.client.now(),
         })
     }
@@ -209,7 +209,10 @@ impl RenewalPeriod {
     /// Returns the log entries of renewals per second, and the usage.
     async fn end(&self, settings: &Settings, fleet: &Fleet) -> Result<(f64, Usage), BenchError> {
         let time = fleet.client.now().since(self.started);
-        let spent = self.before.usage_since(&settings.metrics, time).await?;
+        let spent = self
+            .before
+            .usage_since(fleet, &settings.metrics, time)
+            .await?;
         let grown = log_index(fleet).await?.saturating_sub(self.log_index);
         let entries = spent.entries_per_second("renew");
         let entries = entries.unwrap_or_else(|| rate(grown, time));

@@ -68,14 +68,14 @@ pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<KeepAliveReport, 
     let held = fleet
         .acquire_leases(&settings.prefix, leases, settings.ttl)
         .await?;
-    let before = UsageSample::take(&settings.metrics).await?;
+    let before = UsageSample::take(fleet, &settings.metrics).await?;
     let started = fleet.client.now();
     let window = Window::after(started, settings.warm_up, settings.duration);
     let stats = Arc::new(Mutex::new(KeepAliveStats::default()));
     renew_all(settings, fleet, held, window, &stats).await?;
     let now = fleet.client.now();
     let spent = before
-        .usage_since(&settings.metrics, now.since(started))
+        .usage_since(fleet, &settings.metrics, now.since(started))
         .await?;
     let stats = lock(&stats);
     let took = window.measured_until(now);

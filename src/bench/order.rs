@@ -118,7 +118,10 @@ impl OrderChecker {
     fn match_reports(&mut self, source: Source, holder: &str, token: u64) {
         match self.unmatched.remove(&token) {
             None => drop(self.unmatched.insert(token, (source, holder.to_owned()))),
-            Some((other, other_holder)) if other != source && other_holder == holder => {}
+            Some((Source::Watch, watched))
+                if source == Source::Client && is_same_holder(&watched, holder) => {}
+            Some((Source::Client, own))
+                if source == Source::Watch && is_same_holder(holder, &own) => {}
             Some((_, other_holder)) => {
                 self.add_fault(format_args!(
                     "token {token} was granted to {other_holder} and to {holder}"
@@ -165,6 +168,11 @@ pub(crate) struct OrderResult {
     /// The number of faults; 0 means that the queue was first come, first served.
     pub(crate) fault_count: u64,
     pub(crate) faults: Vec<String>,
+}
+
+/// With access control, an event has the caller's name and a slash before the name that the client has sent.
+fn is_same_holder(watched: &str, own: &str) -> bool {
+    watched == own || watched.split_once('/').is_some_and(|(_, rest)| rest == own)
 }
 
 #[cfg(test)]
@@ -250,6 +258,23 @@ mod tests {
             let result = check(events);
             assert_eq!(result.faults[0], description, "{result:?}");
         }
+    }
+
+    #[test]
+    fn the_name_of_the_caller_is_no_difference() {
+        let mut checker = OrderChecker::default();
+        checker.add_client_grant("team/a", 1);
+        for event in [granted("app/team/a", 1), queued("app/b", 1), ended(1)] {
+            checker.add_event(event);
+        }
+        checker.add_event(granted("app/b", 2));
+        checker.add_client_grant("b", 2);
+        for event in [queued("app/cd", 1), ended(2), granted("app/cd", 3)] {
+            checker.add_event(event);
+        }
+        checker.add_client_grant("d", 3);
+        let faults = checker.finish().faults;
+        assert_eq!(faults, ["token 3 was granted to app/cd and to d"]);
     }
 
     #[test]

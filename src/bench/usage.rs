@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::error::BenchError;
+use crate::fleet::Fleet;
 use crate::latency::rate;
 
 /// How long a node under full load may take to return its metrics.
@@ -53,10 +54,10 @@ pub struct Usage {
 
 impl UsageSample {
     /// Reads the usage of this program, and of the nodes with the HTTP addresses in `metrics`.
-    pub(crate) async fn take(metrics: &[String]) -> Result<Self, BenchError> {
+    pub(crate) async fn take(fleet: &Fleet, metrics: &[String]) -> Result<Self, BenchError> {
         let mut nodes = Vec::new();
         for address in metrics {
-            let read = tokio::time::timeout(METRICS_TIMEOUT, fetch_metrics(address)).await;
+            let read = tokio::time::timeout(METRICS_TIMEOUT, fetch_metrics(fleet, address)).await;
             let read = read.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
             let text = read.map_err(|error| BenchError::Metrics {
                 address: address.clone(),
@@ -73,10 +74,11 @@ impl UsageSample {
     /// Returns the usage since this sample, which was taken `time` ago.
     pub(crate) async fn usage_since(
         &self,
+        fleet: &Fleet,
         metrics: &[String],
         time: Duration,
     ) -> Result<Usage, BenchError> {
-        Ok(Self::take(metrics).await?.since(self, time))
+        Ok(Self::take(fleet, metrics).await?.since(self, time))
     }
 
     /// Makes the usage since this sample include all entries of `command` since the `earlier` one.
@@ -148,15 +150,31 @@ impl NodeUsage {
 }
 
 /// Reads the metrics of a node. With HTTP/1.0 the body ends with the connection.
-async fn fetch_metrics(address: &str) -> io::Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
+async fn fetch_metrics(fleet: &Fleet, address: &str) -> io::Result<String> {
     let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
+    let Some(exchange) = fleet.tls_exchange.clone() else {
+        return fetch_plain(address, &request).await;
+    };
+    let sent = (address.to_owned(), request.clone());
+    match tokio::task::spawn_blocking(move || exchange(&sent.0, &sent.1)).await? {
+        Ok(response) => body_of(&response),
+        // The clients may use TLS only up to a proxy.
+        Err(error) => fetch_plain(address, &request).await.or(Err(error)),
+    }
+}
+
+async fn fetch_plain(address: &str, request: &str) -> io::Result<String> {
+    let mut stream = TcpStream::connect(address).await?;
     stream.write_all(request.as_bytes()).await?;
     let mut response = String::new();
     stream
         .take(METRICS_BYTES_MAX)
         .read_to_string(&mut response)
         .await?;
+    body_of(&response)
+}
+
+fn body_of(response: &str) -> io::Result<String> {
     let status = response.split(' ').nth(1);
     match response.split_once("\r\n\r\n") {
         Some((_, page)) if status == Some("200") => Ok(page.to_owned()),

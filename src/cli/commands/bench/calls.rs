@@ -64,7 +64,7 @@ pub(super) async fn run(
         prefix: args.common_args.prefix.clone(),
         metrics: args.common_args.metrics(),
     };
-    let runner = Runner::new(Caller::open(options, connections)?, Vec::new()).await?;
+    let runner = Runner::new(options, Caller::open(options, connections)?, Vec::new()).await?;
     let report = calls::run(&settings, &runner.fleet).await;
     let report = report.map_err(|error| runner.failure(error))?;
     runner.print(&report, write_report)?;

@@ -13,6 +13,7 @@ mod keep_alive;
 mod runner;
 mod slots;
 mod text;
+mod tls;
 
 use fencepost_bench::calls::Operation;
 

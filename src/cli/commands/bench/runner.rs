@@ -7,6 +7,7 @@ use fencepost::Client;
 use fencepost_bench::{BenchError, Fleet};
 use serde::Serialize;
 
+use super::tls;
 use crate::output::console;
 use crate::output::exit::{self, Failure, REFUSED, UNAVAILABLE, UNEXPECTED, USAGE};
 use crate::session::caller::{Caller, NextStep};
@@ -23,12 +24,19 @@ impl Runner {
     pub(super) async fn open(options: &connection::Options, streams: u32) -> Result<Self, Failure> {
         let caller = Caller::open(options, 1)?;
         let streams = (0..streams).map(|_| Ok(Caller::open(options, 1)?.client));
-        Self::new(caller, streams.collect::<Result<_, Failure>>()?).await
+        Self::new(options, caller, streams.collect::<Result<_, Failure>>()?).await
     }
 
-    pub(super) async fn new(caller: Caller, streams: Vec<Client>) -> Result<Self, Failure> {
+    pub(super) async fn new(
+        options: &connection::Options,
+        caller: Caller,
+        streams: Vec<Client>,
+    ) -> Result<Self, Failure> {
         let fleet = Fleet::new(caller.client.clone(), streams, print_progress).await;
-        let fleet = fleet.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+        let mut fleet = fleet.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
+        if let Some(ca) = options.ca.clone() {
+            fleet.use_tls_for_metrics(move |address, request| tls::exchange(&ca, address, request));
+        }
         Ok(Self { caller, fleet })
     }
 
@@ -53,7 +61,7 @@ impl Runner {
                 Failure::new(USAGE, format_args!("--prefix does not fit: {why}"))
             }
             BenchError::Metrics { .. } => Failure::new(UNAVAILABLE, error)
-                .hint("--metrics needs the --http-listen addresses of the nodes."),
+                .hint("--metrics needs the --http-listen addresses of the nodes. With TLS, use the hosts in their certificates."),
             BenchError::Signal(error) => error.into(),
             BenchError::Interrupted | BenchError::Unexpected(_) => Failure::new(UNEXPECTED, error),
         }
