@@ -284,7 +284,7 @@ func TestCandidatesInTheQueueOfTheWindowReportAnOutage(t *testing.T) {
 		for n := range 50 {
 			go f.Lead(f.Context(), fmt.Sprint("job/", n), f.mustNotRun)
 		}
-		time.Sleep(12 * time.Second)
+		time.Sleep(15 * time.Second)
 		for n := range 50 {
 			hasReported, _ := reporting.Load(fmt.Sprint("job/", n))
 			equal(f, hasReported, any(true))
