@@ -88,42 +88,59 @@ func (p *progress) isAlive(after, now time.Duration, waits bool) bool {
 	return !waits && p.allowedGap > completionWindow && now < p.gapEndedAt+p.allowedGap
 }
 
+// A timing has the times of an attempt whose timer the completions of other calls restart.
+type timing struct {
+	sentAt   time.Duration
+	timeout  time.Duration // how long the node may complete no call
+	limit    time.Duration // how long the attempt may last in all
+	isUrgent bool
+}
+
 // expiry returns when an attempt times out unless the node completes another call. Each completion restarts
 // its timer, as an acknowledgment restarts the retransmission timer of TCP.
-func (p *progress) expiry(sentAt, timeout time.Duration, isUrgent bool) time.Duration {
+func (p *progress) expiry(t timing) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	restartedAt, clumpDue := max(sentAt, p.completedAt), p.gapEndedAt+p.allowedGap
-	if isUrgent {
+	restartedAt, clumpDue := max(t.sentAt, p.completedAt), p.gapEndedAt+p.allowedGap
+	if t.isUrgent {
 		clumpDue = min(clumpDue, restartedAt+maxUrgentTimeout)
 	}
-	return max(restartedAt+timeout, clumpDue)
+	return min(max(restartedAt+t.timeout, clumpDue), t.sentAt+t.limit)
 }
 
 // isStuck reports whether calls that were sent well after an attempt have overtaken it, which RACK takes for
 // a loss in TCP. Behind a load balancer, its node may then be dead. A claim or a release cannot wait until a
 // load balancer has been noticed.
-func (conn *connection) isStuck(sentAt, timeout time.Duration, isUrgent bool) bool {
+func (conn *connection) isStuck(t timing) bool {
 	work, urgent := conn.progress.newest()
-	return max(work, urgent) > sentAt+timeout/2 && (isUrgent || conn.responders.areSeveral())
+	return max(work, urgent) > t.sentAt+t.timeout/2 && (t.isUrgent || conn.responders.areSeveral())
 }
+
+// announcedDeadline gives the node a deadline. Unlike [context.WithDeadline], it costs no second timer.
+type announcedDeadline struct {
+	context.Context
+	at time.Time
+}
+
+func (d announcedDeadline) Deadline() (time.Time, bool) { return d.at, true }
 
 // sendWhileAlive makes an attempt whose timeout follows the progress of the node. Until then, the request
 // is only queued, and a copy would join the same queue.
-func (conn *connection) sendWhileAlive(ctx context.Context, sentAt, timeout time.Duration, isUrgent bool, send sendFunc) (response, error) {
+func (conn *connection) sendWhileAlive(ctx context.Context, t timing, send sendFunc) (response, error) {
+	r := conn.router
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(max(sentAt+timeout-conn.router.now(), time.Millisecond), func() {
+	timer := time.AfterFunc(max(t.sentAt+t.timeout-r.now(), time.Millisecond), func() {
 		for ctx.Err() == nil {
-			rest := conn.progress.expiry(sentAt, timeout, isUrgent) - conn.router.now()
-			if rest <= 0 || conn.isStuck(sentAt, timeout, isUrgent) {
+			rest := conn.progress.expiry(t) - r.now()
+			if rest <= 0 || conn.isStuck(t) {
 				cancel(errStalled)
 			}
-			sleep(ctx, min(rest, timeout/2))
+			sleep(ctx, min(rest, t.timeout/2))
 		}
 	})
 	defer timer.Stop()
-	result, err := send(ctx, conn)
+	result, err := send(announcedDeadline{ctx, r.epoch.Add(t.sentAt + t.limit)}, conn)
 	if status.Code(err) == codes.Canceled && context.Cause(ctx) == errStalled {
 		err = errStalled
 	}
