@@ -1,26 +1,22 @@
 //! Follows docs/capacity.md.
 
-use std::{
-    fs,
-    os::unix::fs::symlink,
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
 use fencepost_testing::{
     databases,
-    markdown::blocks_in,
-    nodes::Cluster,
     running::Running,
     scratch,
     waiting::{TIMEOUT, eventually},
 };
 use tempfile::TempDir;
 
-use crate::{Run, finish, shell};
+use crate::{
+    Run, finish,
+    installed_cluster::{InstalledCluster, block},
+    secured_node::secured_node,
+};
 
 const PAGE: &str = include_str!("../../../docs/capacity.md");
-
-const OPERATOR: &str = "ops = { certificates = ['ops.test'], operate = true }";
 
 /// `write RESOURCE TOKEN BALANCE` runs a fenced transaction, and `marks` prints all marks.
 const FUNCTIONS: &str = r#"
@@ -36,38 +32,31 @@ $guard | sql
 $guard --require-fence accounts --resource 'billing/{id}' | sql
 ";
 
-fn block(name: &str) -> &'static str {
-    let [script] = blocks_in(PAGE, &format!("sh {name}")).try_into().unwrap();
-    script
-}
-
 /// The operator's machine, with the directories of two clusters and a guarded table.
 struct Site {
-    directory: TempDir,
+    old: InstalledCluster,
+    new: InstalledCluster,
     database: String,
-    old: Cluster,
-    _new: Cluster,
+    _home: TempDir,
 }
 
 impl Site {
+    /// Includes step 1.
     async fn new() -> Self {
-        let directory = scratch::in_memory();
-        let (old, new) = (cluster("['*']").await, cluster("['billing/']").await);
-        symlink(old.layout.dir(), directory.path().join("prod")).unwrap();
-        symlink(new.layout.dir(), directory.path().join("billing")).unwrap();
+        let home = scratch::in_memory();
         let site = Self {
-            directory,
+            old: InstalledCluster::start(home.path(), "prod").await,
+            new: InstalledCluster::start(home.path(), "billing").await,
             database: databases::postgres().fresh("capacity").await,
-            old,
-            _new: new,
+            _home: home,
         };
+        site.new.let_application_hold("['billing/']").await;
         site.output(GUARDED_TABLE).await;
         site
     }
 
     fn command(&self, script: &str) -> tokio::process::Command {
-        let mut command = shell(&self.old, &format!("{FUNCTIONS}{script}"));
-        command.current_dir(self.directory.path());
+        let mut command = self.old.command(&format!("{FUNCTIONS}{script}"));
         command.env("DB", &self.database);
         command
     }
@@ -92,49 +81,61 @@ impl Site {
         let late = self.run(&format!("write {resource} {token} -1")).await;
         late.assert_reports("stale fencing token");
     }
-}
 
-/// Starts a cluster of the issuer `prod`, with the two files of variables that `cluster init` would write.
-async fn cluster(hold: &str) -> Cluster {
-    let mut cluster = Cluster::new(1).await;
-    cluster.use_tls();
-    cluster.set_flag("issuer", "prod");
-    let directory = cluster.layout.dir().to_owned();
-    let mut create = shell(&cluster, "fencepost cert client app.test --out app");
-    assert_eq!(finish(create.current_dir(&directory)).await.code, Some(0));
-    for caller in ["ops", "app"] {
-        let (endpoints, path) = (cluster.endpoints(), directory.display());
-        let variables = format!(
-            "export FENCEPOST_ENDPOINTS={endpoints} FENCEPOST_CA={path}/ca.pem \
-             FENCEPOST_CERT={path}/{caller}.pem FENCEPOST_KEY={path}/{caller}-key.pem"
-        );
-        fs::write(directory.join(format!("{caller}.env")), variables).unwrap();
+    /// Puts a cluster's tokens ahead of the clock, which could otherwise do the work of step 4.
+    async fn advance_tokens(&self, cluster: &str, hours: u64) {
+        let ahead = SystemTime::UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(hours * 3600);
+        let ahead = ahead.as_micros();
+        self.output(&format!(
+            ". {cluster}/ops.env; fencepost raise-floor {ahead}"
+        ))
+        .await;
     }
-    let_application_hold(&cluster, hold);
-    cluster.start_and_wait().await;
-    cluster
-}
 
-fn let_application_hold(cluster: &Cluster, hold: &str) {
-    let access = format!("{OPERATOR}\napp = {{ certificates = ['app.test'], hold = {hold} }}\n");
-    fs::write(cluster.layout.dir().join("access.toml"), access).unwrap();
+    /// Step 3.
+    async fn revoke_all(&self, cluster: &str) {
+        let revoke = block(PAGE, "revoke.sh").replace("prod/", &format!("{cluster}/"));
+        let left = "fencepost list billing/ --output json | jq '.grants | length'";
+        eventually("no lock of the prefix is left", TIMEOUT, async || {
+            self.output(&revoke).await;
+            (self.output(&format!(". {cluster}/ops.env; {left}")).await == "0").then_some(())
+        })
+        .await;
+    }
+
+    /// Takes two locks, whose holders are then paused. Only the first has written.
+    async fn pause_holders(&self, cluster: &str) -> [(&'static str, String); 2] {
+        let first = self.acquire(cluster, "billing/1").await;
+        self.output(&format!("write billing/1 {first} 10")).await;
+        let second = self.acquire(cluster, "billing/2").await;
+        [("billing/1", first), ("billing/2", second)]
+    }
+
+    async fn assert_takes_over(&self, cluster: &str, paused: [(&str, String); 2], balance: u32) {
+        for (resource, paused) in paused {
+            let token = self.acquire(cluster, resource).await;
+            self.output(&format!("write {resource} {token} {balance}"))
+                .await;
+            self.assert_stale(resource, &paused).await;
+        }
+        let balances = self.output("sql -c 'SELECT balance FROM accounts'").await;
+        assert_eq!(balances, format!("{balance}\n{balance}"));
+    }
+
+    async fn assert_refuses_the_prefix(&self, cluster: &str) {
+        let acquire = format!(". {cluster}/app.env; fencepost acquire billing/3");
+        self.run(&acquire).await.assert_reports("may not");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_moved_prefix_keeps_its_marks_and_refuses_the_holders_of_the_old_cluster() {
     let site = Site::new().await;
-    // Otherwise the clock alone would give the new cluster the higher tokens.
-    let ahead = SystemTime::UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(3600);
-    let ahead = ahead.as_micros();
-    site.output(&format!(". prod/ops.env; fencepost raise-floor {ahead}"))
-        .await;
+    site.advance_tokens("prod", 1).await;
     let staying = site.acquire("prod", "search/1").await;
-    // Two holders are paused from here on. The resource of the second one has no mark yet.
-    let first = site.acquire("prod", "billing/1").await;
-    let second = site.acquire("prod", "billing/2").await;
-    site.output(&format!("write billing/1 {first} 10")).await;
+    let paused = site.pause_holders("prod").await;
     let marks = site.output("marks").await;
-    assert_eq!(marks, format!("billing/1|prod|{first}"));
+    assert_eq!(marks, format!("billing/1|prod|{}", paused[0].1));
     let wait =
         ". prod/app.env; exec fencepost acquire billing/1 --holder waiter --ttl 1h --wait 1h";
     let _waiter = Running::start(site.command(wait).as_std_mut());
@@ -144,48 +145,107 @@ async fn a_moved_prefix_keeps_its_marks_and_refuses_the_holders_of_the_old_clust
     })
     .await;
 
-    let_application_hold(&site.old, "['search/']");
-    eventually("the old cluster refuses the prefix", TIMEOUT, async || {
-        let run = site
-            .run(". prod/app.env; fencepost acquire billing/3")
-            .await;
-        run.stderr.contains("may not").then_some(())
-    })
-    .await;
-    eventually("no lock of the prefix is left", TIMEOUT, async || {
-        site.output(block("revoke.sh")).await;
-        let left = "fencepost list billing/ --output json | jq '.grants | length'";
-        (site.output(&format!(". prod/ops.env; {left}")).await == "0").then_some(())
-    })
-    .await;
+    site.old.let_application_hold("['search/']").await;
+    site.assert_refuses_the_prefix("prod").await;
+    site.revoke_all("prod").await;
 
     let too_early = site.acquire("billing", "billing/1").await;
     site.assert_stale("billing/1", &too_early).await;
-    site.output(block("continue-tokens.sh")).await;
+    site.output(block(PAGE, "continue-tokens.sh")).await;
     assert_eq!(site.output("marks").await, marks);
 
-    for (resource, paused) in [("billing/1", first), ("billing/2", second)] {
-        let token = site.acquire("billing", resource).await;
-        site.output(&format!("write {resource} {token} 20")).await;
-        site.assert_stale(resource, &paused).await;
-    }
-    let balances = site.output("sql -c 'SELECT balance FROM accounts'").await;
-    assert_eq!(balances, "20\n20");
+    site.assert_takes_over("billing", paused, 20).await;
     let renewal = format!(". prod/app.env; fencepost renew search/1 {staying}");
     site.output(&renewal).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prefix_that_has_moved_back_refuses_the_holders_of_the_new_cluster() {
+    let site = Site::new().await;
+    site.acquire("prod", "search/1").await;
+    site.old.let_application_hold("['search/']").await;
+    site.output(block(PAGE, "continue-tokens.sh")).await;
+    site.advance_tokens("billing", 1).await;
+    let paused = site.pause_holders("billing").await;
+
+    site.new.let_application_hold("[]").await;
+    site.assert_refuses_the_prefix("billing").await;
+    site.revoke_all("billing").await;
+    site.output(block(PAGE, "move-back.sh")).await;
+    site.old.let_application_hold("['*']").await;
+    site.assert_takes_over("prod", paused, 30).await;
+}
+
+/// Starts a cluster whose application has only the right that the page names.
+async fn cluster_to_measure(home: &TempDir) -> InstalledCluster {
+    let cluster = InstalledCluster::start(home.path(), "prod").await;
+    cluster.let_application_hold("['bench/']").await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_commands_of_the_page_measure_a_cluster() {
-    let cluster = Cluster::start_patient().await;
+    let home = scratch::in_memory();
+    let cluster = cluster_to_measure(&home).await;
     let shorten =
         "fencepost() { command fencepost \"$@\" --warm-up 0s --duration 1s --output json; }";
-    let script = format!("{shorten}\n{}", block("measure.sh"));
-    let run = finish(&mut shell(&cluster, &script)).await;
-    assert_eq!(run.code, Some(0), "{}", run.stderr);
-    assert_eq!(run.stdout.lines().count(), 3, "{}", run.stdout);
-    for line in run.stdout.lines() {
+    let script = format!("{shorten}\n{}", block(PAGE, "measure.sh"));
+    let reports = cluster.output(&script).await;
+    assert_eq!(reports.lines().count(), 3, "{reports}");
+    for line in reports.lines() {
         let report: serde_json::Value = serde_json::from_str(line).unwrap();
         assert!(report["per_second"].as_f64() > Some(0.0), "{report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_scenario_of_bench_needs_only_the_right_that_the_page_names() {
+    let home = scratch::in_memory();
+    let cluster = cluster_to_measure(&home).await;
+    let calls = "--concurrency 2 --duration 1s --warm-up 0s";
+    let scenarios = [
+        ("acquire-release", calls),
+        ("acquire", calls),
+        ("renew", calls),
+        ("inspect", calls),
+        ("handover", "--clients 4 --duration 1s --warm-up 0s"),
+        ("slots", "--slots 2 --waiters 2 --duration 1s"),
+        (
+            "keep-alive",
+            "--streams 1 --per-message 5 --duration 1s --warm-up 0s",
+        ),
+        (
+            "hold",
+            "--leases 10 --streams 2 --duration 2s --beside 1s --concurrency 1",
+        ),
+        (
+            "expire",
+            "--leases 10 --streams 1 --ttl 1s --renewers 1 --acquirers 1",
+        ),
+        (
+            "churn",
+            "--cycles 4 --watches 2 --waits 2 --rounds 1 --streams 1 --metrics node-1.example.org:7300",
+        ),
+    ];
+    let list = "fencepost bench --help | sed -n '/^Scenarios:/,/^$/p' | grep -oP '^  \\K[a-z-]+' | grep -vx help";
+    let listed = cluster.output(list).await;
+    assert_eq!(listed, scenarios.map(|(name, _)| name).join("\n"));
+    for (name, options) in scenarios {
+        // The next scenario must not meet the leases that this one leaves.
+        let bench = format!("fencepost bench {name} {options} --output json");
+        let revoke = "fencepost revoke --prefix bench/ --yes >&2";
+        let script = format!(". prod/app.env; {bench}; . prod/ops.env; {revoke}");
+        let report: serde_json::Value = cluster.output(&script).await.parse().unwrap();
+        assert_eq!(report["operation"], name);
+        assert_eq!(report["failed"].as_u64().unwrap_or(0), 0, "{report}");
+    }
+    let (of_another_ca, _) = secured_node().await;
+    let address = of_another_ca.layout.http_address(1);
+    let foreign = format!(". prod/app.env; fencepost bench --metrics {address}");
+    let refused = cluster.run(&foreign).await;
+    refused.assert_reports("invalid peer certificate");
+    for node in 1..=3 {
+        let log = std::fs::read_to_string(cluster.machine(node).join("log")).unwrap();
+        assert!(!log.contains("refused a call"), "{log}");
     }
 }

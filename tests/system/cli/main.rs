@@ -32,6 +32,7 @@ mod guard_write;
 mod hold;
 mod hold_in_cluster;
 mod hold_several;
+mod installed_cluster;
 mod lock_services;
 mod node_addresses;
 mod openapi;
@@ -46,6 +47,7 @@ mod stalled_nodes;
 mod terminal;
 mod tutorial;
 mod ui;
+mod upgrading;
 
 use fencepost_testing::nodes::Cluster;
 

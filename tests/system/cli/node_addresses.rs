@@ -9,8 +9,6 @@ use crate::{
     finish, shell,
 };
 
-const PAGE: &str = include_str!("../../../docs/upgrading.md");
-
 async fn with_peer_addresses(addresses: &[&str]) -> FakeCluster {
     let cluster = FakeCluster::start(addresses.len().try_into().unwrap()).await;
     for (address, id) in addresses.iter().zip(1..) {
@@ -117,7 +115,7 @@ async fn two_members_share_an_address_during_a_replacement() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_documented_restart_works_after_a_replacement() {
+async fn an_address_names_the_new_node_after_a_replacement() {
     let mut cluster = Cluster::new(3).await;
     cluster.omit_node_ids();
     cluster.replace_after(Duration::from_secs(1));
@@ -134,15 +132,12 @@ async fn the_documented_restart_works_after_a_replacement() {
     );
     assert_says(&run(&cluster, &replace).await, 3, "needs no replacement");
 
-    let block = PAGE
-        .split("```")
-        .find_map(|it| it.strip_prefix("sh restart.sh"));
-    let block = block
-        .unwrap()
-        .replace("node-2.example.org --dir prod", &address);
-    let restart = run(&cluster, &format!("ssh() {{ echo \"$3ed\"; }}{block}")).await;
-    assert_says(&restart, 0, "It is safe to stop node 4.");
-    assert_says(&restart, 0, "restarted");
+    let safe = run(
+        &cluster,
+        &format!("fencepost cluster safe-to-stop {address} --wait 5m"),
+    )
+    .await;
+    assert_says(&safe, 0, "It is safe to stop node 4.");
 
     // The node moves. The second command no longer finds the old address.
     cluster.kill(lost);
