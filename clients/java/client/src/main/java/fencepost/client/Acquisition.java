@@ -4,6 +4,7 @@ import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.AcquireResponse;
 import fencepost.v1.IssuerOuterClass.EndedHow;
 import fencepost.v1.IssuerOuterClass.Granted;
+import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.LeftHow;
 import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewOutcome;
@@ -79,7 +80,7 @@ final class Acquisition {
   /** Resumes a ticket. It never starts again: an Acquire would let a duplicate enter too. */
   Lease resume(Ticket ticket) throws TicketRefusedException, InterruptedException {
     var resume =
-        new Call<>(Rpc.RESUME, () -> ticket.toResume(calls.cluster, nextAttempt()), deadline);
+        hold.newCall(Rpc.RESUME, () -> ticket.toResume(calls.cluster, nextAttempt()), deadline);
     resume.oldNodes = new HashSet<>();
     call = resume;
     try {
@@ -106,7 +107,7 @@ final class Acquisition {
   private Optional<Lease> acquire() throws NotAcquiredException, InterruptedException {
     firstSent = null;
     grant = null;
-    var acquire = new Call<>(Rpc.ACQUIRE, this::nextAttempt, deadline);
+    var acquire = hold.newCall(Rpc.ACQUIRE, this::nextAttempt, deadline);
     acquire.candidate = hold.candidate;
     call = acquire;
     AcquireResponse response;
@@ -118,7 +119,8 @@ final class Acquisition {
       }
       // TOO_OLD: the next request needs a newer log position.
       call = null;
-      calls.inspect(request.getResource(), deadline);
+      var inspect = InspectRequest.newBuilder().setResource(request.getResource());
+      calls.run(hold.newCall(Rpc.INSPECT, inspect::build, deadline));
       return Optional.empty();
     }
     if (response.hasGranted()) {
@@ -141,6 +143,9 @@ final class Acquisition {
   /** Retries differ only in their number. With another wait, the node would refuse the id. */
   private AcquireRequest nextAttempt() {
     if (firstSent == null) {
+      if (options.waitMs > 0) {
+        waitEnd.postpone(call.postponedMs); // The window's queue does not shorten the wait.
+      }
       request
           .setRequestId(Identities.requestId())
           .setAskedAt(calls.cluster.askedAt())
@@ -169,7 +174,7 @@ final class Acquisition {
       var renewal =
           new Call<>(Rpc.RENEW, RenewRequest.newBuilder().addItems(grant)::build, deadline);
       renewal.candidate = hold.candidate;
-      var reply = calls.run(renewal.urgent(CLAIM_ATTEMPT_MS));
+      var reply = calls.run(renewal.urgent(Lane.IMMEDIATE, CLAIM_ATTEMPT_MS));
       RenewOutcome outcome = Renewer.outcome(reply.response(), 0);
       endedHow = outcome.getEnded().getHow();
       // After a long outage, the cluster may have forgotten that the grant expired.

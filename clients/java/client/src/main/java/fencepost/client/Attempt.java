@@ -5,6 +5,7 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import fencepost.v1.ClusterOuterClass.StatusResponse;
 import fencepost.v1.IssuerOuterClass.PipelineRequest;
 import fencepost.v1.IssuerOuterClass.PipelineResponse;
+import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import io.grpc.Attributes;
 import io.grpc.CallOptions;
 import io.grpc.Channel;
@@ -39,6 +40,12 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   /** Whether the attempt neither waits nor is urgent. Its maker sets this before sending it. */
   boolean isNewWork;
 
+  /** See {@link Call#isUrgent}. Its maker sets this too. */
+  boolean isUrgent;
+
+  /** The timeout that each completion on the connection restarts, or 0 if only the limit counts. */
+  long silenceMs;
+
   /** Whether the attempt has failed because its stream ended. */
   volatile boolean streamEnded;
 
@@ -54,6 +61,9 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   private volatile boolean hasStream;
   private volatile boolean closed;
   private volatile boolean refused;
+
+  /** Whether its duration shows the node's queueing delay. That of a handshake does not. */
+  private volatile boolean measuresDelay;
 
   /** The response is the first message that is awaited. */
   Attempt(
@@ -71,8 +81,18 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     limit = Deadline.after(timeoutMs + GRACE_MS);
   }
 
+  boolean waits() {
+    return probeMs > 0;
+  }
+
+  /** Returns null until the attempt is sent. */
+  Connection connection() {
+    return connection;
+  }
+
   void belongTo(Connection owner) {
     connection = owner;
+    measuresDelay = rpc == Rpc.STATUS && owner.isReady();
     response.whenComplete((message, error) -> owner.remove(this));
   }
 
@@ -116,12 +136,28 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
 
   /** Waits for the response. gRPC does not know the timeout of an operation on a stream. */
   R await() throws InterruptedException, ExecutionException {
-    try {
-      return response.get(limit.remainingMs(), MILLISECONDS);
-    } catch (TimeoutException e) {
-      enforceLimits();
-      return response.get();
+    long pauseMs = silenceMs > 0 ? silenceMs : limit.remainingMs();
+    while (true) {
+      try {
+        return response.get(Math.min(pauseMs, limit.remainingMs()), MILLISECONDS);
+      } catch (TimeoutException e) {
+        enforceLimits();
+        if (silenceMs > 0) {
+          pauseMs = Math.min(connection.progress.untilTimeoutMs(this), silenceMs / 2 + 1);
+          if (pauseMs <= 0 || isStuck()) {
+            timeOut();
+          }
+        }
+      }
     }
+  }
+
+  /**
+   * Behind a load balancer, the node of an attempt may be dead while others complete calls. A claim
+   * or a release cannot wait until the load balancer has been noticed.
+   */
+  private boolean isStuck() {
+    return (isUrgent || connection.isBalanced()) && connection.progress.hasOvertaken(this);
   }
 
   /** Returns whether its connection has completed other calls meanwhile. */
@@ -152,8 +188,12 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     if (context.isCancelled()) {
       fail(Status.CANCELLED.asRuntimeException());
     } else if (limit.hasPassed()) {
-      fail(Status.DEADLINE_EXCEEDED.withDescription("no response").asRuntimeException());
+      timeOut();
     }
+  }
+
+  void timeOut() {
+    fail(Status.DEADLINE_EXCEEDED.withDescription("no response").asRuntimeException());
   }
 
   void fail(Throwable error) {
@@ -185,7 +225,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
       R message = rpc.operation().getResponse().apply(answer);
       connection.noteResponder(rpc.header().apply(message).getNodeId());
       pipeline.progress.noteCompletion(this);
-      connection.progress.noteCompletion(this);
+      connection.noteCompletion(this);
       response.complete(message);
     } else {
       fail(Status.INTERNAL.withDescription("a response of another type").asRuntimeException());
@@ -195,9 +235,14 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   @Override
   public void onMessage(R message) {
     connection.received();
-    connection.noteResponder(rpc.header().apply(message).getNodeId());
+    ResponseHeader header = rpc.header().apply(message);
+    connection.noteResponder(header.getNodeId());
     if (rpc.needsLeader()) {
-      connection.progress.noteCompletion(this);
+      connection.noteCompletion(this);
+    } else if (measuresDelay) {
+      connection.delay.noteStatus(startNanos, header);
+    } else if (rpc == Rpc.STATUS) {
+      connection.delay.noteCall(startNanos);
     }
     if (isAwaited.test(message)) {
       response.complete(message);

@@ -6,23 +6,13 @@ import java.util.function.Supplier;
 
 /** A call with all its attempts. Its maker may change the defaults before it runs. */
 final class Call<Q, R> {
-  /** How a call competes with the others of its client. */
-  enum Priority {
-    /** Waits for its turn in a burst, and ends when the client closes. */
-    ORDINARY,
-    /** Never waits for a turn, because a lease or a position in a queue depends on it. */
-    URGENT,
-    /** Waits only for other cleanup, and continues while the client closes. */
-    CLEANUP
-  }
-
   final Rpc<Q, R> rpc;
 
   /** Runs just before each attempt, when the cluster is known. */
   final Supplier<Q> request;
 
   final Deadline deadline;
-  Priority priority = Priority.ORDINARY;
+  Lane lane = Lane.NEW;
   Backoff backoff = new Backoff(Calls.ATTEMPT_MS);
   Predicate<CallFailedException> retry = CallFailedException::isRetryable;
 
@@ -31,6 +21,9 @@ final class Call<Q, R> {
 
   /** Whether the call needs a verified cluster, although its method usually follows an Acquire. */
   boolean needsVerifiedCluster;
+
+  /** Whether the call is cleanup, which continues while the client closes. */
+  boolean isCleanup;
 
   /** Whether the call is an Acquire that may wait in a queue. */
   boolean waits;
@@ -43,6 +36,18 @@ final class Call<Q, R> {
 
   /** Whether a stream may carry the next attempt. After a failure, it may be stuck. */
   boolean mayStream = true;
+
+  /** That of the last attempt. Null if it has bypassed the window, or was not admitted. */
+  Window.Permit permit;
+
+  /** Whether the time of the last attempt has ended in the window's queue. */
+  boolean wasHeldBack;
+
+  /** By how much the window's queue has postponed the deadline. */
+  long postponedMs;
+
+  /** See {@link Window#hasScout}. */
+  boolean isScout;
 
   /** Null if the call has failed before it could make the attempt. */
   Attempt<Q, R> lastAttempt;
@@ -82,9 +87,9 @@ final class Call<Q, R> {
     this.deadline = deadline;
   }
 
-  /** Makes the call urgent, with this timeout for its first attempts. */
-  Call<Q, R> urgent(long attemptMs) {
-    priority = Priority.URGENT;
+  /** Makes the call an urgent one in this lane, with this timeout for its first attempts. */
+  Call<Q, R> urgent(Lane urgentLane, long attemptMs) {
+    lane = urgentLane;
     backoff = new Backoff(attemptMs);
     return this;
   }
@@ -94,9 +99,20 @@ final class Call<Q, R> {
     return needsVerifiedCluster || !rpc.followsAcquire();
   }
 
-  /** A waiter that may have a position in the queue is urgent: it has 2 s to keep it. */
-  Priority nextPriority() {
-    return waits && canHaveHadEffect ? Priority.URGENT : priority;
+  /** A waiter that may have a position in the queue has only 2 s to keep it. */
+  private boolean mayHavePosition() {
+    return waits && canHaveHadEffect;
+  }
+
+  Lane nextLane() {
+    return isScout || mayHavePosition() ? Lane.IMMEDIATE : lane;
+  }
+
+  /** Lets the retries pass the calls that have not begun. A watch reconnects like a waiter. */
+  void advanceLane() {
+    if (lane == Lane.NEW) {
+      lane = rpc == Rpc.WATCH ? Lane.IMMEDIATE : Lane.BEGUN;
+    }
   }
 
   /**
@@ -104,7 +120,7 @@ final class Call<Q, R> {
    * renewal of a ticket. A watch counts as a waiter, because it never refills the budget.
    */
   boolean isUrgent() {
-    return nextPriority() != Priority.ORDINARY || rpc == Rpc.RENEW || rpc == Rpc.WATCH;
+    return !lane.isNewWork() || mayHavePosition() || rpc == Rpc.RENEW || rpc == Rpc.WATCH;
   }
 
   /** Makes the next failure the first of a new outage. */

@@ -3,7 +3,6 @@ package fencepost.client;
 import static fencepost.guard.InvalidArgumentException.required;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
-import fencepost.client.Call.Priority;
 import fencepost.v1.ClusterOuterClass.StatusResponse;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
@@ -21,7 +20,6 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Semaphore;
-import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
 import java.util.function.UnaryOperator;
@@ -35,9 +33,6 @@ final class Calls {
 
   private static final long WARNING_INTERVAL_MS = 60_000;
 
-  /** After this time, an attempt that may wait no longer counts towards the {@link CallLimit}. */
-  private static final long WAITING_AFTER_MS = 100;
-
   /** A response, and when the attempt that received it was sent. */
   record Reply<R>(R response, Moment sent) {}
 
@@ -49,6 +44,8 @@ final class Calls {
   final Router router;
   final Members members;
   final RetryBudget budget = new RetryBudget();
+  final Window window = new Window();
+  final Timeouts timeouts;
   final Set<Candidate> candidates = ConcurrentHashMap.newKeySet();
 
   /** Each open {@link PrefixWatch} has one. */
@@ -63,8 +60,7 @@ final class Calls {
   private final Discovery discovery;
   private final Failover failover;
   private final TokenReread tokenReread;
-  private final CallLimit ordinaryLimit = new CallLimit();
-  private final CallLimit cleanupLimit = new CallLimit();
+  private final Acceptance acceptance = new Acceptance(window);
   private final Context.CancellableContext untilClosing = Context.ROOT.withCancellation();
   private final CountDownLatch closing = new CountDownLatch(1);
   private final RateLimit failureWarnings = new RateLimit(WARNING_INTERVAL_MS);
@@ -78,6 +74,7 @@ final class Calls {
     timeoutMs = options.timeoutMs;
     wallClock = options.wallClock;
     stalls = new Stalls(wallClock);
+    timeouts = new Timeouts(wallClock);
     singleCalls = options.singleCalls;
     threads = new Threads(options.threadFactory);
     warnings = new Warnings(threads);
@@ -87,7 +84,7 @@ final class Calls {
     router = new Router(endpoints, channels, options.resolver, threads);
     members = new Members(options.followMembers, cluster, router, threads, warnings);
     discovery = new Discovery(cluster, router, members, threads);
-    failover = new Failover(router, members);
+    failover = new Failover(router, members, window);
     tokenReread = new TokenReread(threads, () -> channels.reloadToken(warnings::add));
     reloads = options.ca == null ? null : new RateLimit(options.reloadMs);
     Rpc.warmUp();
@@ -138,6 +135,11 @@ final class Calls {
     } catch (FencepostException e) {
       e.setEffect(call.canHaveHadEffect);
       throw e;
+    } finally {
+      if (call.isScout) {
+        call.isScout = false;
+        window.hasScout.set(false);
+      }
     }
   }
 
@@ -154,13 +156,15 @@ final class Calls {
     if (Thread.interrupted()) {
       throw new InterruptedException();
     }
-    Context context = call.priority == Priority.CLEANUP ? Context.ROOT : untilClosing;
+    Context context = call.isCleanup ? Context.ROOT : untilClosing;
     checkOpen(context);
     long surveyMs = Math.max(call.backoff.attemptMs(), ATTEMPT_MS);
     Deadline settled = Deadline.after(3 * surveyMs);
     int credentialsVersion = router.channels.credentialsVersion();
     Node node = null;
     call.lastAttempt = null;
+    call.permit = null;
+    call.wasHeldBack = false;
     call.attemptStartNanos = System.nanoTime();
     members.noteUse();
     try {
@@ -169,17 +173,16 @@ final class Calls {
         // A slow start of the JVM must not slow down the probes of a long wait.
         call.backoff.reset();
       }
-      CallLimit limit =
-          switch (call.nextPriority()) {
-            case ORDINARY -> ordinaryLimit;
-            case CLEANUP -> cleanupLimit;
-            case URGENT -> null;
-          };
-      if (limit != null) {
-        limit.enter(call.deadline);
+      enterWindow(call, settled);
+      try {
+        node = failover.nodeFor(call);
+        return send(context, node, call);
+      } catch (RuntimeException | Error e) {
+        if (call.permit != null) {
+          call.permit.leave(Signal.NONE); // The attempt may have reached no node.
+        }
+        throw e;
       }
-      node = failover.nodeFor(call);
-      return send(context, node, call, limit);
     } catch (CallFailedException e) {
       checkOpen(context);
       var failure = e.withAdvice(e.isRetryable() && !e.isFromNode() ? router.advice() : "");
@@ -189,7 +192,7 @@ final class Calls {
           failure = failure.withOldCredentials();
         }
       }
-      if (call.lastAttempt != null && call.lastAttempt.probeMs == 0) {
+      if (call.lastAttempt != null && !call.lastAttempt.waits()) {
         settled.postpone(call.lastAttempt.limit.elapsedMs()); // Slowness is no wait.
       }
       if (node != null && settled.hasPassed()) {
@@ -203,39 +206,47 @@ final class Calls {
     }
   }
 
-  /** Sends the request, and leaves the limit, if the call has entered one. */
-  private <Q, R> Reply<R> send(Context context, Node node, Call<Q, R> call, CallLimit limit)
-      throws InterruptedException {
-    boolean hadEffect = call.canHaveHadEffect;
-    Attempt<Q, R> attempt = null;
+  /** Gets the call its permit, if it needs one. The wait for it postpones {@code settled}. */
+  private void enterWindow(Call<?, ?> call, Deadline settled) throws InterruptedException {
+    Lane lane = call.nextLane();
+    if (lane == Lane.NONE) {
+      return;
+    }
+    long beforeMs = settled.elapsedMs();
+    // A candidate must learn of an outage, so that it can report it.
+    Deadline deadline = call.candidate == null ? call.deadline : Deadline.after(ATTEMPT_MS);
     try {
-      Moment sent;
-      boolean succeeded = false;
-      try {
-        checkOpen(context);
-        if (node.isForeign && call.avoidsOtherClusters()) {
-          // The other cluster refuses an Acquire by its asked_at, but could apply other new work.
-          discovery.askForeignNodes();
-          throw notAMember(node);
-        }
-        attempt = prepare(context, node, call);
-        call.lastAttempt = attempt;
-        if (attempt.probeMs > 0) {
-          attempt.onProbe = status -> probed(node, call, status);
-        }
-        sent = now();
-        call.canHaveHadEffect = call.rpc.changesState();
-        boolean mayStream = !singleCalls && call.mayStream && call.rpc.operation() != null;
-        call.mayStream = false;
-        node.send(attempt, mayStream);
-        awaitAnswerOrWait(attempt);
-        succeeded = true;
-      } finally {
-        if (limit != null) {
-          limit.leave(succeeded);
-        }
-      }
-      R response = attempt.await();
+      call.permit = window.enter(lane, deadline);
+    } catch (CallFailedException e) {
+      call.wasHeldBack = true;
+      throw e;
+    }
+    call.postponedMs += call.permit.postponedMs;
+    settled.postpone(settled.elapsedMs() - beforeMs);
+  }
+
+  /** Sends the request, and tells the window what has become of it. */
+  private <Q, R> Reply<R> send(Context context, Node node, Call<Q, R> call)
+      throws InterruptedException {
+    checkOpen(context);
+    if (node.isForeign && call.avoidsOtherClusters()) {
+      // The other cluster refuses an Acquire by its asked_at, but could apply other new work.
+      discovery.askForeignNodes();
+      throw notAMember(node);
+    }
+    Attempt<Q, R> attempt = prepare(context, node, call);
+    call.lastAttempt = attempt;
+    if (attempt.waits()) {
+      attempt.onProbe = status -> probed(node, call, status);
+    }
+    Moment sent = now();
+    boolean hadEffect = call.canHaveHadEffect;
+    call.canHaveHadEffect = call.rpc.changesState();
+    boolean mayStream = !singleCalls && call.mayStream && call.rpc.operation() != null;
+    call.mayStream = false;
+    try {
+      node.send(attempt, mayStream);
+      R response = await(attempt, call.permit);
       ResponseHeader header = call.rpc.header().apply(response);
       cluster.noteOrigin(node, header);
       // Any cluster may have taken over an outdated address. That is no conflict.
@@ -250,8 +261,8 @@ final class Calls {
       if (call.rpc.needsLeader()) {
         budget.noteCompletion();
       }
-      if (attempt.isNewWork) {
-        node.latency.note(attempt.limit.elapsedMs());
+      if (!attempt.waits()) {
+        timeouts.noteLatency(attempt.limit.elapsedMs());
       }
       if (Failover.mayMoveOthers(call) && answering.accept(node, attempt.startNanos)) {
         router.answered(node, header);
@@ -259,6 +270,9 @@ final class Calls {
       return new Reply<>(response, sent);
     } catch (ExecutionException e) {
       var failure = CallFailedException.of(node, e.getCause());
+      if (call.permit != null) {
+        call.permit.leave(Signal.ofFailure(attempt, failure), failure);
+      }
       if (!attempt.canHaveBeenSent() || (attempt.wasRefused() && !failure.canHaveHadEffect())) {
         call.canHaveHadEffect = hadEffect;
       }
@@ -272,9 +286,31 @@ final class Calls {
       boolean mayBeForeign = node.isForeign || router.isOutdated(node);
       throw mayBeForeign && !failure.isRetryable() ? notAMember(node) : failure;
     } finally {
-      if (attempt != null) {
-        attempt.response.cancel(false);
+      attempt.response.cancel(false);
+    }
+  }
+
+  /** Waits for the response, and frees the permit unless it is null or the attempt fails. */
+  private <R> R await(Attempt<?, R> attempt, Window.Permit permit)
+      throws InterruptedException, ExecutionException {
+    if (permit == null) {
+      return attempt.await();
+    }
+    if (attempt.waits()) {
+      acceptance.leaveWhenAccepted(attempt, permit);
+    }
+    try {
+      R response = attempt.await();
+      if (!permit.hasLeft()) {
+        permit.leave(Signal.ofCompletion(attempt, window));
       }
+      return response;
+    } catch (InterruptedException e) {
+      // The node still has the request. Impatient callers would otherwise have no limit.
+      if (!attempt.waits()) {
+        acceptance.leaveWhenAccepted(attempt, permit);
+      }
+      throw e;
     }
   }
 
@@ -290,33 +326,23 @@ final class Calls {
     return new CallFailedException(Status.UNAVAILABLE, node + why);
   }
 
-  private static <Q, R> Attempt<Q, R> prepare(Context context, Node node, Call<Q, R> call) {
+  private <Q, R> Attempt<Q, R> prepare(Context context, Node node, Call<Q, R> call) {
     Q request = call.request.get();
     long waitMs = request instanceof WatchRequest ? Limits.FOREVER_MS : 0;
     if (request instanceof AcquireRequest acquire) {
       waitMs = Limits.longestWaitMs(acquire.getWaitMs());
     }
     long attemptMs = call.backoff.attemptMs();
-    long answerMs = call.isUrgent() ? attemptMs : Math.max(attemptMs, node.latency.timeoutMs());
-    long limitMs = Math.min(waitMs + answerMs, call.deadline.remainingMs());
+    long silenceMs = waitMs > 0 ? 0 : timeouts.silenceMs(call, node);
+    long allowedMs = waitMs > 0 ? waitMs + attemptMs : Timeouts.limitMs(call, silenceMs);
+    long limitMs = Math.min(allowedMs, call.deadline.remainingMs());
     var attempt =
         new Attempt<>(
             context, call.rpc, request, call.isAwaited, limitMs, waitMs > 0 ? attemptMs / 2 : 0);
-    attempt.isNewWork = !call.isUrgent() && waitMs == 0;
+    attempt.silenceMs = silenceMs < limitMs ? silenceMs : 0;
+    attempt.isUrgent = call.isUrgent();
+    attempt.isNewWork = !attempt.isUrgent && waitMs == 0;
     return attempt;
-  }
-
-  private static void awaitAnswerOrWait(Attempt<?, ?> attempt)
-      throws InterruptedException, ExecutionException {
-    if (attempt.probeMs == 0) {
-      attempt.await();
-      return;
-    }
-    try {
-      attempt.response.get(WAITING_AFTER_MS, MILLISECONDS);
-    } catch (TimeoutException e) {
-      // It waits in a queue of the cluster.
-    }
   }
 
   InspectResponse inspect(String resource, Deadline deadline) throws InterruptedException {
@@ -357,6 +383,13 @@ final class Calls {
     }
   }
 
+  /** Frees and gives the permits that are due, and returns when to do so again. */
+  long tickWindow() {
+    acceptance.tick();
+    window.tick();
+    return window.hasQueue() ? Acceptance.INTERVAL_MS : Renewer.TICK_MS;
+  }
+
   private void reloadCredentials() {
     try {
       router.channels.reloadCredentials(warnings::add);
@@ -370,6 +403,7 @@ final class Calls {
   void beginClosing() {
     untilClosing.cancel(null);
     closing.countDown();
+    window.beginClosing();
     router.tick(); // Attempts on a stream would otherwise end only at the next tick.
   }
 

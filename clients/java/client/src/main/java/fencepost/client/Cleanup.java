@@ -87,7 +87,7 @@ final class Cleanup {
       try {
         // The usual release needs no second thread. A short wait would cut its attempt off.
         if (awaited.size() == 1 && waitMs > BRIEF_WAIT_MS && claim(awaited.get(0))) {
-          run(awaited.get(0), new Backoff(Calls.ATTEMPT_MS), deadline);
+          run(awaited.get(0), Lane.CLEANUP, new Backoff(Calls.ATTEMPT_MS), deadline);
         }
         awaitUntil(awaited, deadline);
         awaitUntil(queueCleanup, queueEnd);
@@ -167,7 +167,8 @@ final class Cleanup {
 
   private void work(CleanupJob job, Backoff backoff, boolean isProbe) {
     try {
-      long pauseMs = run(job, backoff, job.end);
+      // The probe is only one call, and all failed jobs wait for it.
+      long pauseMs = run(job, isProbe ? Lane.IMMEDIATE : Lane.CLEANUP, backoff, job.end);
       if (isProbe) {
         Thread.sleep(Math.min(pauseMs, PAUSE_MAX_MS));
       }
@@ -183,9 +184,10 @@ final class Cleanup {
   }
 
   /** Makes one attempt at a job that is marked as running. Returns the pause before the next. */
-  private long run(CleanupJob job, Backoff backoff, Deadline deadline) throws InterruptedException {
+  private long run(CleanupJob job, Lane lane, Backoff backoff, Deadline deadline)
+      throws InterruptedException {
     try {
-      job.attempt(calls, backoff, deadline);
+      job.attempt(calls, lane, backoff, deadline);
       job.succeeded = true;
       synchronized (this) {
         inOutage = false;

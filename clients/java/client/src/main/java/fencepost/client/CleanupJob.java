@@ -69,8 +69,9 @@ final class CleanupJob {
   }
 
   /** Makes one attempt at each call that is still needed. The job is complete if this returns. */
-  void attempt(Calls calls, Backoff backoff, Deadline deadline) throws InterruptedException {
-    var sender = new Sender(calls, backoff, deadline);
+  void attempt(Calls calls, Lane lane, Backoff backoff, Deadline deadline)
+      throws InterruptedException {
+    var sender = new Sender(calls, lane, backoff, deadline);
     if (grant == null) {
       grant = withdraw(sender);
       if (grant == null) {
@@ -112,18 +113,21 @@ final class CleanupJob {
 
   private final class Sender {
     private final Calls calls;
+    private final Lane lane;
     private final Backoff backoff;
     private final Deadline deadline;
 
-    Sender(Calls calls, Backoff backoff, Deadline deadline) {
+    Sender(Calls calls, Lane lane, Backoff backoff, Deadline deadline) {
       this.calls = calls;
+      this.lane = lane;
       this.backoff = backoff;
       this.deadline = deadline;
     }
 
     <Q, R> R send(Rpc<Q, R> rpc, Supplier<Q> request) throws InterruptedException {
       var call = new Call<>(rpc, request, deadline);
-      call.priority = Call.Priority.CLEANUP;
+      call.isCleanup = true;
+      call.lane = lane;
       call.backoff = backoff;
       call.mayStream = !attempted;
       call.detour = detour;

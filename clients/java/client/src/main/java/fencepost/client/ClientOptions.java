@@ -102,7 +102,11 @@ public final class ClientOptions {
     return this;
   }
 
-  /** Sets how long a call may take, with retries but without its wait. The default is 10 s. */
+  /**
+   * Sets how long a call may take, with retries but without its wait. The default is 10 s. In a
+   * burst, the time in the client's queue postpones a call's deadline, for as long as the cluster
+   * completes the calls ahead of it.
+   */
   public ClientOptions timeout(Duration timeout) {
     timeoutMs = Limits.check("timeout", timeout, 1, Limits.DAY_MS);
     return this;

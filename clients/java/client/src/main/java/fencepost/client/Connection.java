@@ -6,11 +6,18 @@ import io.grpc.Status;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicReference;
 
 /** A channel, its attempts in progress, and the probe that the waiting ones share. */
 final class Connection {
   /** With the wait for the next tick, this makes 500 ms. */
   private static final long PROBE_PAUSE_MS = 450;
+
+  /** With the pause before the probe, this leaves a waiter time to reconnect within 1.5 s. */
+  private static final long SLOW_PROBE_MAX_MS = 900;
+
+  /** The pause after a measurement of the queueing delay has failed. */
+  private static final long MEASUREMENT_PAUSE_MS = 500;
 
   /** How long a handshake may outlast its attempts. A busy machine needs seconds for the first. */
   private static final long HANDSHAKE_MS = 4_000;
@@ -23,6 +30,8 @@ final class Connection {
    * Only its own responses count: a NAT may have forgotten this connection, but not a newer one.
    */
   final Progress progress = new Progress();
+
+  final QueueingDelay delay;
 
   private final Channels channels;
   private final int generation;
@@ -48,8 +57,21 @@ final class Connection {
   private volatile boolean silentForNewWork;
   private volatile Deadline nextProbe = Deadline.after(0);
 
-  Connection(Channels channels, String endpoint, String address) {
+  /** The latest probe, or null before the first. */
+  private volatile Probe probe;
+
+  /** When the next measurement of the queueing delay may begin. */
+  private final AtomicReference<Deadline> nextMeasurement =
+      new AtomicReference<>(Deadline.after(0));
+
+  /** Until when the connection may stay silent although it is suspect. Null if it was not asked. */
+  private volatile Deadline reprieve;
+
+  private record Probe(Attempt<?, ?> attempt, long timeoutMs) {}
+
+  Connection(Channels channels, String endpoint, String address, QueueingDelay delay) {
     this.channels = channels;
+    this.delay = delay;
     generation = channels.generation();
     credentialsVersion = channels.credentialsVersion();
     channel = channels.open(endpoint, address);
@@ -58,6 +80,10 @@ final class Connection {
 
   ConnectivityState state() {
     return channel.getState(false);
+  }
+
+  boolean isReady() {
+    return state() == ConnectivityState.READY;
   }
 
   void connect() {
@@ -79,6 +105,27 @@ final class Connection {
   /** Returns whether new work suspects the connection, which is less pressing. */
   boolean isSuspectForNewWork() {
     return silentForNewWork;
+  }
+
+  /**
+   * Asks the node of a silent connection for an answer, and returns whether the given time for that
+   * is still running. An Error has damaged a connection for good.
+   */
+  boolean mayStillAnswer(long ms) {
+    if (ms == 0 || generation != channels.generation()) {
+      return false;
+    }
+    Deadline end = reprieve;
+    if (end == null) {
+      end = Deadline.after(ms);
+      reprieve = end;
+      measureDelay();
+    }
+    return !end.hasPassed();
+  }
+
+  boolean isBalanced() {
+    return !balanced.hasPassed();
   }
 
   boolean hasOldCredentials() {
@@ -106,6 +153,38 @@ final class Connection {
     hasReceived = true;
     silent = false;
     silentForNewWork = false;
+    reprieve = null;
+  }
+
+  void noteCompletion(Attempt<?, ?> attempt) {
+    progress.noteCompletion(attempt);
+    delay.noteCall(attempt.startNanos);
+  }
+
+  void measureDelay() {
+    measureDelay(() -> {});
+  }
+
+  /**
+   * Calls Status in the background, one at a time. Its failure means nothing, because the other
+   * calls notice a dead node.
+   */
+  void measureDelay(Runnable onAnswer) {
+    Deadline due = nextMeasurement.get();
+    if (!due.hasPassed()
+        || !nextMeasurement.compareAndSet(due, Deadline.after(Timeouts.SLOW_MAX_MS))) {
+      return;
+    }
+    var status = Node.statusAttempt(Timeouts.SLOW_MAX_MS);
+    status.isNewWork = true;
+    status.response.whenComplete(
+        (response, error) -> {
+          nextMeasurement.set(Deadline.after(error == null ? 0 : MEASUREMENT_PAUSE_MS));
+          if (error == null) {
+            onAnswer.run();
+          }
+        });
+    send(status, false);
   }
 
   void noteResponder(long nodeId) {
@@ -147,21 +226,49 @@ final class Connection {
   void tick() {
     attempts.removeIf(attempt -> attempt.response.isDone());
     attempts.forEach(Attempt::enforceLimits);
-    pipelines.tick();
+    long slowProbeMs = slowProbeMs();
+    pipelines.tick(slowProbeMs);
+    endLateProbe(slowProbeMs);
     if (nextProbe.hasPassed()) {
-      List<Attempt<?, ?>> waiting = attempts.stream().filter(it -> it.probeMs > 0).toList();
+      List<Attempt<?, ?>> waiting = attempts.stream().filter(Attempt::waits).toList();
       if (waiting.stream().anyMatch(it -> it.limit.elapsedMs() >= PROBE_PAUSE_MS)) {
         probe(waiting);
       }
     }
   }
 
+  /**
+   * Returns the least timeout of a probe at a congested node, and otherwise 0. A waiter has more
+   * time to leave a dead leader, because its successor keeps all positions for longer.
+   */
+  private long slowProbeMs() {
+    QueueingDelay.Sample sample = delay.sample();
+    boolean isLeader = sample != null && sample.isLeader() && !isBalanced();
+    return Math.min(delay.timeoutMs(), isLeader ? Timeouts.URGENT_MAX_MS : SLOW_PROBE_MAX_MS);
+  }
+
+  /**
+   * A late probe continues up to its limit while the connection completes calls. Behind a load
+   * balancer, other nodes do that while the node of a waiter is frozen.
+   */
+  private void endLateProbe(long slowProbeMs) {
+    Probe latest = probe;
+    if (latest != null
+        && !latest.attempt.response.isDone()
+        && latest.attempt.limit.elapsedMs() >= Math.max(latest.timeoutMs, slowProbeMs)
+        && (isBalanced() || !latest.attempt.sawCompletions())) {
+      latest.attempt.timeOut();
+    }
+  }
+
   /** Fails the waiting attempts if the node does not answer. A frozen one keeps its connections. */
   private void probe(List<Attempt<?, ?>> waiting) {
     long timeoutMs = waiting.stream().mapToLong(it -> it.probeMs).max().orElseThrow();
-    nextProbe = Deadline.after(timeoutMs + PROBE_PAUSE_MS);
-    var probe = Node.statusAttempt(timeoutMs);
-    probe.response.whenComplete(
+    long limitMs = Math.max(timeoutMs, Timeouts.SLOW_MAX_MS);
+    nextProbe = Deadline.after(limitMs + PROBE_PAUSE_MS);
+    var status = Node.statusAttempt(limitMs);
+    probe = new Probe(status, Math.max(timeoutMs, slowProbeMs()));
+    status.response.whenComplete(
         (response, error) -> {
           nextProbe = Deadline.after(PROBE_PAUSE_MS);
           if (error == null) {
@@ -169,17 +276,13 @@ final class Connection {
             return;
           }
           var failure = CallFailedException.of(null, error);
-          // Behind a load balancer, other nodes complete calls while that of a waiter is frozen.
-          if (failure.isTimeout() && probe.sawCompletions() && balanced.hasPassed()) {
-            // The node is only slow, or has frozen a moment ago.
-            nextProbe = Deadline.after(0);
-          } else if (failure.isRetryable() && failure.code() != Status.Code.RESOURCE_EXHAUSTED) {
+          if (failure.isRetryable() && failure.code() != Status.Code.RESOURCE_EXHAUSTED) {
             // A node that refuses the probe is alive, and ends its waits itself if it must.
             pipelines.retire();
             waiting.forEach(attempt -> attempt.fail(error));
           }
         });
-    send(probe, false);
+    send(status, false);
     pipelines.probe(timeoutMs);
   }
 

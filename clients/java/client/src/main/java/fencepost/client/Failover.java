@@ -21,10 +21,12 @@ final class Failover {
 
   private final Router router;
   private final Members members;
+  private final Window window;
 
-  Failover(Router router, Members members) {
+  Failover(Router router, Members members, Window window) {
     this.router = router;
     this.members = members;
+    this.window = window;
   }
 
   Node nodeFor(Call<?, ?> call) {
@@ -45,14 +47,16 @@ final class Failover {
    * null if the call has failed before it chose one.
    */
   long afterFailure(Call<?, ?> call, Node node, CallFailedException failure) {
+    call.advanceLane();
+    if (call.wasHeldBack) {
+      // The failure is that of another call, which has reacted to it.
+      return call.retry.test(failure) ? 0 : -1;
+    }
     Attempt<?, ?> attempt = call.lastAttempt;
     boolean isRecall = attempt != null && failure.isRecall();
     boolean isSlow =
         attempt != null
             && (failure.isOverload() || (failure.isTimeout() && attempt.isTimeoutExcused()));
-    if (isSlow && attempt.isNewWork) {
-      node.latency.note(Math.max(attempt.limit.elapsedMs(), Calls.ATTEMPT_MS));
-    }
     if (!isSlow && !isRecall && !failure.isOverload()) {
       members.noteFailure();
     }
@@ -68,6 +72,12 @@ final class Failover {
       // one refuses the retry immediately.
       return 0;
     }
+    if (attempt != null && failure.isTimeout()) {
+      scoutIfFirst(call);
+      if (!isSlow) {
+        attempt.connection().measureDelay(); // A late answer shows that the node is only slow.
+      }
+    }
     // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
     boolean sawCompletions = attempt != null && attempt.sawCompletions();
     if (failure.isTimeout() && !sawCompletions && ++call.timeouts == 2) {
@@ -75,6 +85,12 @@ final class Failover {
     }
     int roundLength = isSlow ? atSlowNode(call, node, failure) : leave(call, node);
     return call.backoff.pauseAfter(failure, roundLength);
+  }
+
+  private void scoutIfFirst(Call<?, ?> call) {
+    if (!call.isScout && call.lane.isNewWork() && !call.lastAttempt.waits()) {
+      call.isScout = window.hasScout.compareAndSet(false, true);
+    }
   }
 
   private static boolean needsBudget(Call<?, ?> call, CallFailedException failure) {

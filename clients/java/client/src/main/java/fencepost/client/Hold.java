@@ -5,6 +5,7 @@ import io.grpc.Status;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.function.Supplier;
 
 /** One call for a lock, a slot or a group, with all that it must give up if it fails. */
 final class Hold {
@@ -31,6 +32,8 @@ final class Hold {
   /** The resource or the semaphore that the hold is acquiring, or null if it has all. */
   volatile String wanted;
 
+  private volatile Lane nextLane = Lane.NEW;
+
   Hold(
       Calls calls,
       Renewer renewer,
@@ -50,6 +53,19 @@ final class Hold {
   /** Returns a deadline that lets a call outlast an outage until the wait ends. */
   Deadline deadlineDuring(Deadline waitEnd) {
     return Deadline.after(Math.max(waitEnd.remainingMs(), timeoutMs));
+  }
+
+  /** Returns the hold's next call. Only the first joins the end of the window's queue. */
+  <Q, R> Call<Q, R> newCall(Rpc<Q, R> rpc, Supplier<Q> request, Deadline deadline) {
+    var call = new Call<>(rpc, request, deadline);
+    call.lane = nextLane;
+    nextLane = Lane.BEGUN;
+    return call;
+  }
+
+  /** Sends the next call to the end of the window's queue, so that polls starve no new holds. */
+  void beginPoll() {
+    nextLane = Lane.NEW;
   }
 
   /** Has the renewer renew a lease. */

@@ -241,7 +241,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
           renewalFailed(failure, call.attemptStartNanos);
           return failure.isRetryable();
         };
-    var reply = calls.run(call.urgent(Renewer.attemptMs(ttlMs)));
+    var reply = calls.run(call.urgent(Lane.IMMEDIATE, Renewer.attemptMs(ttlMs)));
     renewed(Renewer.outcome(reply.response(), 0), reply.sent());
     return reply.sent();
   }
@@ -295,7 +295,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
     var call = new Call<>(Rpc.RENEW, request::build, Deadline.after(timeoutMs));
     beginDetaching(keepMs);
     try {
-      var reply = calls.run(call.urgent(Renewer.attemptMs(ttlMs)));
+      var reply = calls.run(call.urgent(Lane.IMMEDIATE, Renewer.attemptMs(ttlMs)));
       finishDetaching(Renewer.outcome(reply.response(), 0));
     } catch (InterruptedException | RuntimeException | Error e) {
       synchronized (state) {

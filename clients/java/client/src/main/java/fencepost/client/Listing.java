@@ -13,16 +13,13 @@ import java.util.List;
  * @param header that of the first page, from which a watch misses no change
  */
 record Listing(ResponseHeader header, List<Grant> grants) {
-  /** One page has all slots of a shared lock. A node weighs a List by the size that it asks for. */
-  private static final int PAGE_SIZE = 256;
-
   interface Pages {
     ListResponse read(ListRequest request) throws InterruptedException;
   }
 
-  /** Reads all pages of a prefix. */
-  static Listing of(String prefix, Pages pages) throws InterruptedException {
-    var request = ListRequest.newBuilder().setPrefix(prefix).setPageSize(PAGE_SIZE);
+  /** Reads all pages of a prefix. A node weighs a List by the size that it asks for. */
+  static Listing of(String prefix, int pageSize, Pages pages) throws InterruptedException {
+    var request = ListRequest.newBuilder().setPrefix(prefix).setPageSize(pageSize);
     ListResponse page = pages.read(request.build());
     var listing = new Listing(page.getHeader(), new ArrayList<>(page.getGrantsList()));
     while (!page.getNextPageToken().isEmpty()) {

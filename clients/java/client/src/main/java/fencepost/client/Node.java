@@ -14,7 +14,7 @@ final class Node {
 
   final String endpoint;
   final String address;
-  final Latency latency;
+  final QueueingDelay delay = new QueueingDelay();
 
   /** Until when the router ignores hints to this node. */
   volatile Deadline avoided = Deadline.after(0);
@@ -27,6 +27,12 @@ final class Node {
 
   /** Whether its last response was from the client's cluster. Only a learned node needs this. */
   volatile boolean isChecked;
+
+  /**
+   * How long a suspect connection may still answer, because some node is congested. A handshake
+   * would add to the load.
+   */
+  volatile long reprieveMs;
 
   private final Channels channels;
 
@@ -47,9 +53,8 @@ final class Node {
     this.endpoint = endpoint;
     this.address = address;
     this.channels = channels;
-    latency = new Latency(channels.wallClock());
     newWorkReconnects = new ReconnectLimit(channels.wallClock());
-    current = new Connection(channels, endpoint, address);
+    current = new Connection(channels, endpoint, address, delay);
   }
 
   /**
@@ -59,7 +64,8 @@ final class Node {
   private synchronized Connection connection() {
     boolean failed = current.state() == ConnectivityState.TRANSIENT_FAILURE;
     boolean isSuspect =
-        current.isSuspect() || (current.isSuspectForNewWork() && newWorkReconnects.allows());
+        (current.isSuspect() || (current.isSuspectForNewWork() && newWorkReconnects.allows()))
+            && !current.mayStillAnswer(reprieveMs);
     boolean mustReconnect = (failed || isSuspect || hasForeignConnection) && reconnect.hasPassed();
     if (!closed && (mustReconnect || current.hasOldCredentials())) {
       reconnect = Deadline.after(RECONNECT_MS);
@@ -68,7 +74,7 @@ final class Node {
         newWorkReconnects.noteConnection();
       }
       Connection old = current;
-      var next = new Connection(channels, endpoint, address);
+      var next = new Connection(channels, endpoint, address, delay);
       replaced.add(old);
       current = next;
       next.connect();
@@ -97,6 +103,16 @@ final class Node {
   /** Returns whether the node has just completed a call, and so is at worst slow. */
   boolean completesCalls() {
     return current.progress.isRecent() || replaced.stream().anyMatch(it -> it.progress.isRecent());
+  }
+
+  /**
+   * Returns whether to ignore hints to this node. A leader that has answered late since its failure
+   * is only slow, and calls through its followers would make it slower.
+   */
+  boolean isAvoided() {
+    QueueingDelay.Sample sample = delay.sample();
+    boolean isSlow = sample != null && sample.isCongested() && sample.ageMs() < avoided.elapsedMs();
+    return !avoided.hasPassed() && !isSlow;
   }
 
   boolean isAt(String hostAndPort) {

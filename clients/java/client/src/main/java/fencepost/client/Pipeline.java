@@ -118,7 +118,7 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   }
 
   private Stream<Attempt<?, ?>> waiting() {
-    return unanswered.values().stream().filter(it -> it.probeMs > 0 && !it.response.isDone());
+    return unanswered.values().stream().filter(it -> it.waits() && !it.response.isDone());
   }
 
   private void sendEmpty() {
@@ -135,7 +135,7 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   }
 
   private Semaphore limit(Attempt<?, ?> attempt) {
-    return attempt.probeMs > 0 ? waits : others;
+    return attempt.waits() ? waits : others;
   }
 
   void retire() {
@@ -144,10 +144,13 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
     }
   }
 
-  /** Cancels a stream that is of no more use, and returns whether it has ended. */
-  boolean tick() {
+  /**
+   * Cancels a stream that is of no more use, and returns whether it has ended. A probe gets at
+   * least the given time.
+   */
+  boolean tick(long slowProbeMs) {
     Deadline due = probe;
-    if (due != null && due.hasPassed()) {
+    if (due != null && due.hasPassed() && due.elapsedMs() >= slowProbeMs) {
       retire();
       var failure =
           Status.DEADLINE_EXCEEDED.withDescription("no response to a probe of the stream");
@@ -186,7 +189,7 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   private boolean seemsStuck() {
     unanswered.forEach(
         (id, attempt) -> {
-          if (attempt.probeMs == 0 && (progress.isRecent() || progress.isSlow())) {
+          if (progress.isRecent() || (!attempt.waits() && progress.awaitsClump())) {
             abandoned.remove(id);
           } else if (attempt.response.isDone()) {
             abandoned.putIfAbsent(id, Moment.now(wallClock));

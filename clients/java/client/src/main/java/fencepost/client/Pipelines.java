@@ -80,7 +80,7 @@ final class Pipelines {
     open.forEach(Pipeline::retire);
   }
 
-  void tick() {
-    open.removeIf(Pipeline::tick);
+  void tick(long slowProbeMs) {
+    open.removeIf(pipeline -> pipeline.tick(slowProbeMs));
   }
 }

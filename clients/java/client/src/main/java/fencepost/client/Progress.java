@@ -1,31 +1,44 @@
 package fencepost.client;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 /**
- * When a connection or a stream last completed a call that needs the leader. Other responses do not
- * count, because a node that is cut off from its cluster sends them too.
+ * The calls that a connection or a stream has completed. Only those that need the leader count,
+ * because a node that is cut off from its cluster answers the others too.
  */
 final class Progress {
   private static final long RECENT_NANOS = MILLISECONDS.toNanos(500);
-  private static final long SLOW_CALL_NANOS = MILLISECONDS.toNanos(250);
-  private static final long SLOW_NANOS_MAX = MILLISECONDS.toNanos(5_000);
+  private static final long GAP_MAX_NANOS = MILLISECONDS.toNanos(Timeouts.SLOW_MAX_MS);
 
-  private volatile long completedNanos = System.nanoTime() - RECENT_NANOS;
-  private volatile long slowUntilNanos = System.nanoTime();
+  /** As the initial value of the times, this is too long ago to matter. */
+  private final long neverNanos = System.nanoTime() - MILLISECONDS.toNanos(Limits.DAY_MS);
+
+  private volatile long completedNanos = neverNanos;
+
+  // When the newest completed call of new work was sent, and the newest urgent one.
+  private volatile long newestWorkNanos = neverNanos;
+  private volatile long newestUrgentNanos = neverNanos;
+
+  // A node with slow disks, or one that is short of CPU time, completes its calls in clumps.
+  private long allowedGapNanos;
+  private long clumpDueNanos = neverNanos;
 
   synchronized void noteCompletion(Attempt<?, ?> attempt) {
-    completedNanos = System.nanoTime();
-    long tookNanos = completedNanos - attempt.startNanos;
-    long untilNanos = completedNanos + Math.min(4 * tookNanos, SLOW_NANOS_MAX);
-    if (attempt.probeMs == 0 && tookNanos > SLOW_CALL_NANOS && untilNanos - slowUntilNanos > 0) {
-      slowUntilNanos = untilNanos;
+    long nowNanos = System.nanoTime();
+    long gapNanos = nowNanos - later(attempt.startNanos, completedNanos);
+    long allowedNanos = Math.min(Timeouts.SLOW_FACTOR * gapNanos, GAP_MAX_NANOS);
+    // The duration of a call that may have waited for a lock says nothing.
+    if (!attempt.waits() && nowNanos + allowedNanos - clumpDueNanos >= 0) {
+      allowedGapNanos = allowedNanos;
+      clumpDueNanos = nowNanos + allowedNanos;
     }
-  }
-
-  /** A node that is short of CPU time sends its responses in clumps that are seconds apart. */
-  boolean isSlow() {
-    return slowUntilNanos - System.nanoTime() > 0;
+    completedNanos = nowNanos;
+    if (attempt.isUrgent) {
+      newestUrgentNanos = later(newestUrgentNanos, attempt.startNanos);
+    } else {
+      newestWorkNanos = later(newestWorkNanos, attempt.startNanos);
+    }
   }
 
   boolean isRecent() {
@@ -37,11 +50,46 @@ final class Progress {
     return completedNanos - attempt.startNanos > 0 && isRecent();
   }
 
+  /** Returns whether the node completes its calls in clumps, and the next one is not due yet. */
+  synchronized boolean awaitsClump() {
+    return allowedGapNanos > RECENT_NANOS && clumpDueNanos - System.nanoTime() > 0;
+  }
+
   /**
    * Returns whether a timeout of the attempt means that the node is slow, and not that it has
-   * failed. The timeout of a waiter is that of a probe, which a slow completion does not excuse.
+   * failed. Clumps do not count for a waiter, which must reach another node in time.
    */
   boolean excuses(Attempt<?, ?> attempt) {
-    return isRecentDuring(attempt) || (attempt.probeMs == 0 && isSlow());
+    return isRecentDuring(attempt) || (!attempt.waits() && awaitsClump());
+  }
+
+  /**
+   * Returns the time until the attempt times out. Each completion restarts its timer, as an
+   * acknowledgment restarts the retransmission timer of TCP.
+   */
+  synchronized long untilTimeoutMs(Attempt<?, ?> attempt) {
+    long restartedNanos = later(attempt.startNanos, completedNanos);
+    long clumpMs = NANOSECONDS.toMillis(clumpDueNanos - restartedNanos);
+    long allowedMs = attempt.isUrgent ? Math.min(clumpMs, Timeouts.URGENT_MAX_MS) : clumpMs;
+    long silentMs = NANOSECONDS.toMillis(System.nanoTime() - restartedNanos);
+    return Math.max(attempt.silenceMs, allowedMs) - silentMs;
+  }
+
+  /** Returns whether a much later call has completed, which TCP's RACK takes for a loss. */
+  boolean hasOvertaken(Attempt<?, ?> attempt) {
+    long laterNanos = later(newestWorkNanos, newestUrgentNanos) - attempt.startNanos;
+    return laterNanos > MILLISECONDS.toNanos(attempt.silenceMs / 2);
+  }
+
+  boolean hasNewWorkAfter(Attempt<?, ?> attempt) {
+    return newestWorkNanos - attempt.startNanos > 0;
+  }
+
+  boolean hasUrgentCallFromLast(long ms) {
+    return System.nanoTime() - newestUrgentNanos < MILLISECONDS.toNanos(ms);
+  }
+
+  private static long later(long nanos, long otherNanos) {
+    return nanos - otherNanos > 0 ? nanos : otherNanos;
   }
 }

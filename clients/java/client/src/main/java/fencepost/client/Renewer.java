@@ -153,6 +153,7 @@ final class Renewer {
           cleanup.tick();
           calls.tick();
         }
+        sleepMs = Math.min(sleepMs, calls.tickWindow());
       } catch (RuntimeException | Error e) {
         // The next tick tries again.
       }
@@ -233,7 +234,7 @@ final class Renewer {
           return !isDeniedInPart(failure, batch);
         };
     try {
-      var reply = calls.run(call.urgent(attemptMs(ttls.getMin())));
+      var reply = calls.run(call.urgent(Lane.NONE, attemptMs(ttls.getMin())));
       for (int i = 0; i < batch.size(); i++) {
         batch.get(i).renewed(outcome(reply.response(), i), reply.sent());
       }

@@ -151,7 +151,7 @@ final class Router {
 
   private Optional<Node> usableLeader() {
     return nodes().stream()
-        .filter(node -> node.isAt(leader) && node.avoided.hasPassed() && node.isUsable())
+        .filter(node -> node.isAt(leader) && !node.isAvoided() && node.isUsable())
         .findFirst();
   }
 
@@ -200,6 +200,9 @@ final class Router {
   }
 
   void tick() {
+    List<Node> nodes = nodes();
+    long reprieveMs = nodes.stream().mapToLong(node -> node.delay.timeoutMs()).max().orElse(0);
+    nodes.forEach(node -> node.reprieveMs = reprieveMs);
     learned.forEach(endpoint -> endpoint.nodes().forEach(Node::tick));
     for (Endpoint endpoint : endpoints) {
       endpoint.nodes().forEach(Node::tick);

@@ -159,9 +159,7 @@ final class SharedLockAcquisition {
     try {
       // The token saves the leader a round trip. A stale later read could miss an end forever.
       Listing first = readOtherSide(lease, lease.token(), hold.deadlineDuring(waitEnd));
-      var earlier =
-          new EarlierGrants(
-              hold.calls, lease, first, end -> readOtherSide(lease, LINEARIZABLE, end));
+      var earlier = new EarlierGrants(hold.calls, lease, first, end -> pollOtherSide(lease, end));
       Optional<Grant> lowest = earlier.awaitEnd(names.prefix(), waitEnd);
       lease.check();
       if (lowest.isPresent()) {
@@ -178,6 +176,11 @@ final class SharedLockAcquisition {
     }
     lease.awaitsTurn = false;
     lease.check();
+  }
+
+  private Listing pollOtherSide(Lease lease, Deadline end) throws InterruptedException {
+    hold.beginPoll();
+    return readOtherSide(lease, LINEARIZABLE, end);
   }
 
   private Listing readOtherSide(Lease lease, long afterToken, Deadline end)
@@ -198,7 +201,7 @@ final class SharedLockAcquisition {
       throws InterruptedException {
     Listing.Pages pages =
         page -> read(Rpc.LIST, page.toBuilder().setAfterToken(afterToken).build(), end, isNeeded);
-    Listing all = Listing.of(names.slotsPrefix(), pages);
+    Listing all = Listing.of(names.slotsPrefix(), slots.size(), pages);
     Set<String> valid = new HashSet<>(slots);
     var grants = all.grants().stream().filter(grant -> valid.contains(grant.getResource()));
     return new Listing(all.header(), grants.toList());
@@ -206,7 +209,7 @@ final class SharedLockAcquisition {
 
   private <Q, R> R read(Rpc<Q, R> rpc, Q request, Deadline end, BooleanSupplier isNeeded)
       throws InterruptedException {
-    var call = new Call<>(rpc, () -> request, end);
+    var call = hold.newCall(rpc, () -> request, end);
     call.retry = failure -> failure.isRetryable() && isNeeded.getAsBoolean();
     try {
       return hold.calls.run(call).response();

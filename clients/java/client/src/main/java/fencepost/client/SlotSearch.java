@@ -23,6 +23,9 @@ import java.util.stream.IntStream;
 final class SlotSearch {
   private static final int SLOTS_MAX = 64;
 
+  /** Has room for all slots and the queue lock. */
+  private static final int PAGE_SIZE = 100;
+
   /** Leaves room for "/slots/queue". */
   private static final int NAME_CHARS_MAX = 148;
 
@@ -129,7 +132,9 @@ final class SlotSearch {
       if (spare.isEmpty()) {
         break;
       }
-      int index = lost == 0 ? 0 : ThreadLocalRandom.current().nextInt(spare.size());
+      // The longer a call takes, the more callers race for the lowest slot.
+      boolean triesLowest = lost == 0 && !calls.window.hasQueue();
+      int index = triesLowest ? 0 : ThreadLocalRandom.current().nextInt(spare.size());
       slot = trySlots(List.of(spare.get(index)));
     }
     return slot;
@@ -168,6 +173,7 @@ final class SlotSearch {
     long pauseMs = shortestPauseMs(own.ahead(name, hold));
     Optional<Lease> slot = Optional.empty();
     while (slot.isEmpty() && !turn.awaitEnd(pauseMs)) {
+      hold.beginPoll();
       int ownAhead = own.ahead(name, hold);
       int ahead = ownAhead >= slots ? ownAhead : countAhead();
       try {
@@ -237,12 +243,12 @@ final class SlotSearch {
   }
 
   private <Q, R> R read(Rpc<Q, R> rpc, Q request) throws InterruptedException {
-    return calls.run(new Call<>(rpc, () -> request, hold.deadlineDuring(waitEnd))).response();
+    return calls.run(hold.newCall(rpc, () -> request, hold.deadlineDuring(waitEnd))).response();
   }
 
   /** Returns the held resources below the prefix. */
   private Set<String> list() throws InterruptedException {
-    Listing listing = Listing.of(prefix, request -> read(Rpc.LIST, request));
+    Listing listing = Listing.of(prefix, PAGE_SIZE, request -> read(Rpc.LIST, request));
     listed = listing.header();
     var held = new HashSet<>(listing.resources());
     for (int n = slots; n < SLOTS_MAX && !warned; n++) {

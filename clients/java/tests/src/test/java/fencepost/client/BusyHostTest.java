@@ -2,7 +2,6 @@ package fencepost.client;
 
 import static fencepost.client.FakeCluster.eventually;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.v1.IssuerOuterClass.InspectRequest;
@@ -229,42 +228,19 @@ class BusyHostTest {
     cluster.on(InspectRequest.class, request -> FakeCluster.SILENCE);
     Deadline firstTimeout = Deadline.after(0);
     var calls = new ArrayList<FutureTask<LockState>>();
-    for (int i = 0; i < 2 * CallLimit.ATTEMPTS_MAX; i++) {
+    for (int i = 0; i < 2 * Window.ATTEMPTS_MAX; i++) {
       calls.add(new FutureTask<>(() -> client.inspect("s")));
       Threads.daemon("burst", calls.get(i)).start();
     }
-    eventually(() -> cluster.requests(InspectRequest.class).size() >= CallLimit.ATTEMPTS_MAX);
+    eventually(() -> cluster.requests(InspectRequest.class).size() >= Window.ATTEMPTS_MAX);
     assertRenewed(lease);
     int sent = cluster.requests(InspectRequest.class).size();
     long rounds = 1 + firstTimeout.elapsedMs() / Calls.ATTEMPT_MS;
-    assertTrue(sent <= rounds * CallLimit.ATTEMPTS_MAX, sent + " calls");
+    assertTrue(sent <= rounds * Window.ATTEMPTS_MAX, sent + " calls");
     cluster.setOutage(false);
     for (var call : calls) {
       call.get();
     }
-  }
-
-  @Test
-  void waitForATurnCountsOnlyWithoutProgress() throws Exception {
-    var limit = new CallLimit();
-    for (int i = 0; i < CallLimit.ATTEMPTS_MAX; i++) {
-      limit.enter(Deadline.after(0));
-    }
-    assertThrows(CallFailedException.class, () -> limit.enter(Deadline.after(1)));
-    Deadline deadline = Deadline.after(60_000);
-    var waiter =
-        new FutureTask<>(
-            () -> {
-              limit.enter(deadline);
-              return deadline.remainingMs() + deadline.elapsedMs();
-            });
-    Thread thread = Threads.daemon("waiter", waiter);
-    thread.start();
-    eventually(() -> thread.getState() == Thread.State.TIMED_WAITING);
-    Deadline queued = Deadline.after(50);
-    eventually(queued::hasPassed);
-    limit.leave(true);
-    assertTrue(waiter.get() >= 60_049);
   }
 
   @Test

@@ -1,5 +1,6 @@
 package fencepost.client;
 
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
@@ -68,8 +69,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
@@ -109,6 +112,9 @@ public final class FakeCluster implements AutoCloseable {
   volatile String leader = "";
 
   volatile long leaderId;
+
+  /** Delays the responses to single calls that change state, as slow disks do. */
+  volatile long commitMs;
 
   /** Is added to the ids of the nodes. A change makes them look like load balancers. */
   volatile long nodeIdOffset;
@@ -443,7 +449,14 @@ public final class FakeCluster implements AutoCloseable {
     service.addMethod(
         rpc.method(),
         ServerCalls.asyncUnaryCall(
-            (request, observer) -> reply(rpc, observer, respond(node, request, usual))));
+            (request, observer) -> {
+              Object result = respond(node, request, usual);
+              Executor disk =
+                  commitMs > 0 && rpc.changesState()
+                      ? CompletableFuture.delayedExecutor(commitMs, MILLISECONDS, Runnable::run)
+                      : Runnable::run;
+              disk.execute(() -> reply(rpc, observer, result));
+            }));
   }
 
   private static <R> void reply(Rpc<?, R> rpc, StreamObserver<R> observer, Object result) {

@@ -37,7 +37,8 @@ class PipelineTest {
     var options = ClientOptions.defaults();
     options.wallClock = cluster.clock();
     channels = NetworkChannels.create(options);
-    connection = new Connection(channels, cluster.address(0), cluster.address(0));
+    connection =
+        new Connection(channels, cluster.address(0), cluster.address(0), new QueueingDelay());
     cluster.onStream = stream -> {};
     settle();
   }

@@ -71,6 +71,16 @@ class ReconnectTest {
   }
 
   @Test
+  void silentConnectionGetsTimeToAnswerWhileANodeIsCongested() throws Exception {
+    node.reprieveMs = 100_000;
+    timeOut(false);
+    assertEquals(1, opened.get());
+    node.reprieveMs = 0;
+    node.isUsable();
+    assertEquals(2, opened.get());
+  }
+
+  @Test
   void pauseDoublesUpToALimitAndStartsAgainAfterAMinute() {
     var limit = new ReconnectLimit(cluster.clock());
     assertTrue(limit.allows());
@@ -89,7 +99,7 @@ class ReconnectTest {
 
   @Test
   void newWorkGivesAHandshakeFiveSeconds() throws Exception {
-    var connection = new Connection(channels, cluster.address(0), cluster.address(0));
+    var connection = new Connection(channels, cluster.address(0), cluster.address(0), node.delay);
     try {
       Deadline handshake = Deadline.after(5_000);
       connection.connect();

@@ -8,7 +8,6 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import fencepost.client.Call.Priority;
 import fencepost.v1.ClusterOuterClass.StatusRequest;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
@@ -91,7 +90,11 @@ class SlowNodeTest {
 
   private static Call<?, ?> renewal() {
     return new Call<>(Rpc.RENEW, RenewRequest::getDefaultInstance, Deadline.after(LONG_MS))
-        .urgent(Calls.ATTEMPT_MS);
+        .urgent(Lane.NONE, Calls.ATTEMPT_MS);
+  }
+
+  private static Call<?, ?> claim() {
+    return renewal().urgent(Lane.IMMEDIATE, 500);
   }
 
   private static Call<?, ?> waiter() {
@@ -168,37 +171,119 @@ class SlowNodeTest {
   }
 
   @Test
-  void timeoutOfNewWorkIsFourTimesTheLatestAttemptForTenSeconds() {
-    var latency = new Latency(cluster.clock());
-    assertEquals(0, latency.timeoutMs());
-    latency.note(2_000);
-    assertEquals(5_000, latency.timeoutMs());
-    latency.note(300);
-    assertEquals(1_200, latency.timeoutMs());
+  void timeoutFollowsTheLastCompletedCallForTenSeconds() {
+    calls.timeouts.noteLatency(2_000);
+    assertEquals(3_000, calls.timeouts.silenceMs(newWork(), node));
+    calls.timeouts.noteLatency(LONG_MS);
+    assertEquals(5_000, calls.timeouts.silenceMs(newWork(), node));
+    assertEquals(2_000, calls.timeouts.silenceMs(claim(), node));
     cluster.advanceMs(10_000);
-    assertEquals(0, latency.timeoutMs());
+    assertEquals(1_000, calls.timeouts.silenceMs(newWork(), node));
   }
 
   @Test
-  void slowResponseLengthensTheTimeoutOfNewWorkOnly() throws Exception {
-    cluster.on(ListRequest.class, request -> after(500, null));
-    node.latency.note(LONG_MS);
-    Call<?, ?> work = newWork();
-    calls.run(work);
-    assertEquals(5, timeoutSeconds(work));
-    node.latency.note(0);
+  void slowResponseLengthensNoTimeoutOfARenewalOrAProbe() throws Exception {
+    cluster.on(ListRequest.class, request -> after(800, null));
     calls.run(newWork());
-    assertTrue(calls.router.current().latency.timeoutMs() >= 2_000);
+    assertTrue(calls.timeouts.silenceMs(newWork(), node) >= 1_200);
 
-    node = calls.router.current();
-    node.latency.note(LONG_MS);
     Call<?, ?> renewal = renewal();
     calls.attempt(renewal);
     assertEquals(1, timeoutSeconds(renewal));
+    calls.timeouts.noteLatency(LONG_MS);
     Call<?, ?> waiter = waiter();
     calls.attempt(waiter);
     assertEquals(500, waiter.lastAttempt.probeMs);
-    assertEquals(5_000, node.latency.timeoutMs());
+    assertEquals(5_000, calls.timeouts.silenceMs(newWork(), node));
+  }
+
+  /** Records a Status that has taken this long. */
+  private void noteStatus(long ms) {
+    node.delay.noteCall(System.nanoTime());
+    node.delay.noteStatus(System.nanoTime() - ms * 1_000_000, cluster.header(here));
+  }
+
+  @Test
+  void queueingDelayLengthensTheTimeoutOfNewWorkButNotOfAClaim() {
+    calls.timeouts.noteLatency(0);
+    noteStatus(1_000);
+    assertTrue(calls.timeouts.silenceMs(newWork(), node) >= 3_000);
+    assertEquals(500, calls.timeouts.silenceMs(claim(), node));
+    calls.tick();
+    assertTrue(calls.router.after(node).next().reprieveMs >= 3_000);
+  }
+
+  @Test
+  void callsReturnToALeaderThatAnswersLate() throws Exception {
+    cluster.leader = node.address;
+    Node follower = calls.router.failed(node, 0).next();
+    calls.router.answered(follower, cluster.header(there));
+    assertSame(follower, calls.router.current());
+    eventually(() -> node.avoided.elapsedMs() >= 100);
+    noteStatus(1_000);
+    calls.router.answered(follower, cluster.header(there));
+    assertSame(node, calls.router.current());
+  }
+
+  @Test
+  void timeoutAtASilentNodeMeasuresItsDelayAndShortensTheNextAttempt() throws Exception {
+    answerHere(ListRequest.class, SILENCE);
+    eventually(() -> !isSlow());
+    cluster.calls.clear();
+    Call<?, ?> work = newWork();
+    fail(work);
+    assertEquals(5, timeoutSeconds(work));
+    assertEquals(Window.SIZE_MIN, calls.window.size());
+    assertEquals(Lane.IMMEDIATE, work.nextLane());
+    eventually(() -> nodesOf(StatusRequest.class).contains(here));
+    calls.timeouts.noteLatency(0);
+    calls.attempt(work);
+    assertEquals(1, timeoutSeconds(work));
+  }
+
+  @Test
+  void completionsRestartTheTimerOfNewWorkUpToItsLimit() throws Throwable {
+    whileCompleting(
+        () -> {
+          answerHere(ListRequest.class, SILENCE);
+          Call<?, ?> work = newWork();
+          assertTrue(fail(work).isTimeout());
+          assertTrue(work.lastAttempt.limit.elapsedMs() >= 4_900);
+          assertEquals(List.of(here), nodesOf(ListRequest.class));
+        });
+  }
+
+  @Test
+  void stuckClaimAndReleaseMoveOnDespiteCompletedCalls() throws Throwable {
+    whileCompleting(
+        () -> {
+          var release =
+              new Call<>(Rpc.RELEASE, ReleaseRequest::getDefaultInstance, Deadline.after(LONG_MS));
+          for (Call<?, ?> call : List.of(claim(), release.urgent(Lane.CLEANUP, 1_000))) {
+            cluster.script =
+                sent ->
+                    sent.node() == here && !(sent.request() instanceof InspectRequest)
+                        ? SILENCE
+                        : null;
+            assertTrue(fail(call).isTimeout());
+            assertTrue(call.lastAttempt.limit.remainingMs() > 100, "it has lasted to its limit");
+            calls.attempt(call);
+          }
+          assertEquals(List.of(here, there), nodesOf(RenewRequest.class));
+          assertEquals(List.of(here, there), nodesOf(ReleaseRequest.class));
+        });
+  }
+
+  @Test
+  void stuckNewWorkEndsBeforeItsLimitBehindALoadBalancer() throws Throwable {
+    whileCompleting(
+        () -> {
+          cluster.nodeIdOffset = 10;
+          answerHere(ListRequest.class, SILENCE);
+          Call<?, ?> work = newWork();
+          assertTrue(fail(work).isTimeout());
+          assertTrue(work.lastAttempt.limit.remainingMs() > 100, "it has lasted to its limit");
+        });
   }
 
   private static Object after(long ms, Object result) {
@@ -247,7 +332,8 @@ class SlowNodeTest {
 
           answerHere(ReleaseRequest.class, SILENCE);
           var job = CleanupJob.release(RenewItem.getDefaultInstance(), Deadline.after(0), LONG_MS);
-          Executable release = () -> job.attempt(calls, new Backoff(Calls.ATTEMPT_MS), job.end);
+          Executable release =
+              () -> job.attempt(calls, Lane.CLEANUP, new Backoff(Calls.ATTEMPT_MS), job.end);
           assertThrows(CallFailedException.class, release);
           release.execute();
           assertEquals(List.of(here, there), nodesOf(ReleaseRequest.class));
@@ -256,7 +342,7 @@ class SlowNodeTest {
   }
 
   @Test
-  void waiterOutlastsProbesThatTimeOutUntilItsNodeCompletesNoCalls() throws Throwable {
+  void waiterOutlastsALateProbeUntilItsNodeCompletesNoCalls() throws Throwable {
     whileCompleting(
         () -> {
           cluster.script =
@@ -265,10 +351,9 @@ class SlowNodeTest {
                       ? SILENCE
                       : null;
           Threads.daemon("waiter", new FutureTask<>(() -> calls.run(waiter()))).start();
-          eventually(
-              () ->
-                  cluster.requests(StatusRequest.class).size() >= 3
-                      || nodesOf(AcquireRequest.class).size() > 1);
+          eventually(() -> !nodesOf(StatusRequest.class).isEmpty());
+          eventually(Deadline.after(2_000)::hasPassed);
+          assertEquals(List.of(here), nodesOf(StatusRequest.class));
           assertEquals(List.of(here), nodesOf(AcquireRequest.class));
         });
     eventually(
@@ -299,7 +384,7 @@ class SlowNodeTest {
     answerHere(RenewRequest.class, SILENCE);
     nodeInUse();
     eventually(() -> !isSlow());
-    assertTrue(fail(renewal().urgent(50)).isTimeout());
+    assertTrue(fail(renewal().urgent(Lane.NONE, 50)).isTimeout());
     assertEquals(cluster.address(there), calls.router.current().address);
   }
 
@@ -357,7 +442,7 @@ class SlowNodeTest {
   }
 
   @Test
-  void overloadedLeaderKeepsItsCallsAndGivesThemMoreTime() throws Exception {
+  void overloadedLeaderKeepsItsCallsAndShrinksTheWindow() throws Exception {
     nameLeader(here);
     answerHere(ListRequest.class, OVERLOADED);
     Call<?, ?> work = newWork();
@@ -365,7 +450,7 @@ class SlowNodeTest {
       fail(work);
       assertTrue(work.pauseMs >= 50 && work.needsBudget);
     }
-    assertTrue(timeoutSeconds(work) >= 4);
+    assertEquals(Window.SIZE_MIN, calls.window.size());
     assertEquals(List.of(here, here, here), nodesOf(ListRequest.class));
     assertNodeHasNotFailed();
   }
@@ -430,7 +515,7 @@ class SlowNodeTest {
     Call<?, ?> work = newWork();
     Call<?, ?> renewal = renewal();
     Call<?, ?> cleanup = newWork();
-    cleanup.priority = Priority.CLEANUP;
+    cleanup.lane = Lane.CLEANUP;
     assertTrue(fail(work).isTimeout() || !work.needsBudget);
     fail(renewal);
     fail(cleanup);
