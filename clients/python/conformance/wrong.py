@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import fencepost
 from fencepost import _clock, _lease, _node, _shared_hold
+from fencepost._budget import Budget
 from fencepost._call import Calls
-from fencepost._call_limit import Budget
 from fencepost._earlier_grants import EarlierGrants
 from fencepost._operation import Services
 from fencepost._prefix import Listing

@@ -1,18 +1,24 @@
 import math
 import os
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from unittest.mock import AsyncMock
 
 import pytest
 from fake_cluster import PATIENCE, FakeCluster
+from simulation import Simulation
 
 from fencepost import (
     Client,
     _clock,
     _connection,
+    _delay,
     _discovery,
+    _flow,
     _fork,
     _node,
     _operation,
+    _progress,
     _runtime,
     _stalls,
 )
@@ -32,12 +38,6 @@ def _no_variables(monkeypatch):
     for name in list(os.environ):
         if name.startswith("FENCEPOST_"):
             monkeypatch.delenv(name)
-
-
-@pytest.fixture(autouse=True)
-def _no_slow_calls(monkeypatch):
-    """Keeps a stall of this process from excusing a later timeout."""
-    monkeypatch.setattr(_node, "_SLOW_CALL_SECONDS", PATIENCE)
 
 
 @pytest.fixture(autouse=True)
@@ -76,6 +76,11 @@ def cluster(monkeypatch, clock):
         return send(channel, request, timeout if frozen else 2 * PATIENCE, **options)
 
     monkeypatch.setattr(_connection.GrpcConnection, "send", send_patiently)
+    # Nor does such a stall make a node seem slow, which would change timeouts and add calls.
+    monkeypatch.setattr(_progress, "SLOW_FACTOR", 0)
+    monkeypatch.setattr(_flow, "_LATENCY_FACTOR", 0)
+    monkeypatch.setattr(_delay, "_IDLE_SECONDS_MAX", PATIENCE)
+    monkeypatch.setattr(_node.Node, "_measure_delay", AsyncMock())
     monkeypatch.setattr(_discovery, "_GRACE", PATIENCE)
     monkeypatch.setattr(_operation, "CANCELLED_SECONDS", PATIENCE)
     monkeypatch.setattr(_operation, "FAILED_SECONDS", PATIENCE)
@@ -88,6 +93,12 @@ def cluster(monkeypatch, clock):
 def client(cluster):
     with Client(cluster.endpoints, timeout=PATIENCE) as client:
         yield client
+
+
+@pytest.fixture
+def simulation(monkeypatch):
+    with closing(Simulation(monkeypatch)) as simulation:
+        yield simulation
 
 
 @pytest.fixture

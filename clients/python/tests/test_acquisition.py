@@ -9,7 +9,7 @@ from fencepost import (
     NotAcquiredError,
     _connection,
 )
-from fencepost._call_limit import Budget
+from fencepost._budget import Budget
 from fencepost.v1 import issuer_pb2 as pb
 
 WAITED_OUT = {"left": {"how": pb.LEFT_HOW_WAITED_OUT}}

@@ -27,13 +27,14 @@ from fencepost import (
     InvalidArgumentError,
     LeaseLostError,
     NotAcquiredError,
-    _call_limit,
+    _budget,
     _clock,
     _connection,
     _fork,
     _loop,
     _runtime,
     _threads,
+    _window,
 )
 from fencepost._lease import Grant
 from fencepost.guard import Fence, RowNotFoundError, StaleTokenError
@@ -245,7 +246,8 @@ def test_mock_of_sleep_does_not_reach_the_client(cluster, client, monkeypatch):
 
 
 def test_renewal_passes_a_burst(cluster, clock, monkeypatch):
-    monkeypatch.setattr(_call_limit, "CALLS_MAX", 2)
+    monkeypatch.setattr(_window, "CALLS_MAX", 2)
+    monkeypatch.setattr(_window, "_PERSIST_SECONDS", PATIENCE)
     proceed = threading.Event()
     cluster.script("Inspect", *[lambda _: proceed.wait(PATIENCE) and None] * 20)
 
@@ -264,18 +266,18 @@ def test_renewal_passes_a_burst(cluster, clock, monkeypatch):
 
 @pytest.mark.parametrize("is_answered", [True, False])
 def test_time_in_the_queue_counts_only_without_answers(monkeypatch, is_answered):
-    monkeypatch.setattr(_call_limit, "CALLS_MAX", 1)
+    monkeypatch.setattr(_window, "CALLS_MAX", 1)
     now = [0]
     monkeypatch.setattr(_clock, "monotonic", lambda: now[0])
 
     async def queue():
-        call_limit = _call_limit.CallLimit()
-        assert await call_limit.enter(_call_limit.Budget(10))
-        second = asyncio.create_task(call_limit.enter(_call_limit.Budget(10)))
+        window, lane = _window.Window(), _window.Lane.NEW
+        first = await window.enter(lane, _budget.Budget(10))
+        second = asyncio.create_task(window.enter(lane, _budget.Budget(10)))
         await asyncio.sleep(0)
         now[0] = 11
-        call_limit.leave(is_answered)
-        return await second
+        window.leave(first, _window.Feedback.PROMPT if is_answered else None)
+        return await second is not None
 
     assert asyncio.run(queue()) == is_answered
 

@@ -17,7 +17,7 @@ from unittest.mock import Mock
 import pytest
 from fake_cluster import PATIENCE, FakeCluster, eventually, hang
 
-from fencepost import Client, _call, _call_limit, _connection, _fork, _loop, _settings, _threads
+from fencepost import Client, _acceptance, _connection, _fork, _loop, _settings, _threads, _window
 
 Background = Callable[..., Future[Any]]
 
@@ -91,15 +91,15 @@ def test_fork_waits_until_the_thread_of_grpc_is_no_longer_kept(
 def test_waiting_hold_leaves_the_calls_in_progress_once(
     cluster: FakeCluster, background: Background, monkeypatch: pytest.MonkeyPatch, is_answered: bool
 ) -> None:
-    monkeypatch.setattr(_call_limit, "CALLS_MAX", 1)
-    monkeypatch.setattr(_call, "_SENDING_SECONDS", 2 * PATIENCE if is_answered else 0)
+    monkeypatch.setattr(_window, "CALLS_MAX", 1)
+    monkeypatch.setattr(_acceptance, "_ACCEPT_SECONDS_MAX", 2 * PATIENCE if is_answered else 0)
     cluster.script("Acquire", None if is_answered else hang)
     with Client(cluster.endpoints, timeout=PATIENCE) as client:
         background(client.elect("r").__enter__)
         cluster.await_calls("Acquire")
         background(client.inspect, "r").result(PATIENCE / 2)
         (worker,) = client._runtime._workers.values()
-    assert worker.services.calls._call_limit._free == 1
+    assert not any(worker.services.calls.window._permits)
 
 
 def wake_in_one_iteration(loop: _loop.Loop, futures: list[asyncio.Future[None]]) -> None:

@@ -9,19 +9,20 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from fake_cluster import PATIENCE, FakeCluster, eventually, fail, hang
+from fake_cluster import PATIENCE, FakeCluster, eventually, fail
 
 from fencepost import (
     CallFailedError,
     Client,
+    _budget,
     _call,
-    _call_limit,
     _clock,
-    _connection,
     _members,
     _node,
+    _progress,
     _router,
     _slow_node,
+    _window,
 )
 from fencepost._backoff import Backoff
 from fencepost._node import AttemptError, Code
@@ -49,7 +50,7 @@ def time_out_while_busy(client: Client) -> Step:
 @pytest.fixture(autouse=True)
 def _patient_client(monkeypatch: pytest.MonkeyPatch) -> None:
     """Keeps a stall of this process from changing what the client decides."""
-    monkeypatch.setattr(_node, "_COMPLETING_SECONDS", PATIENCE)
+    monkeypatch.setattr(_progress, "_COMPLETING_SECONDS", PATIENCE)
     monkeypatch.setattr(_router, "_AVOID_SECONDS", PATIENCE)
     monkeypatch.setattr(_call, "_FREE_RETRY_SECONDS", PATIENCE)
 
@@ -130,47 +131,13 @@ def test_unknown_outcome_without_a_delay_is_a_failure(cluster: FakeCluster, clie
     assert route(cluster, "Acquire") == [0, 1]
 
 
-@pytest.mark.parametrize(
-    ("duration", "is_completed", "timeout"),
-    [(0.5, True, 2), (2, True, 5), (0, False, 4), (1.125, False, 4.5)],
-)
-def test_timeout_follows_the_latest_attempt_for_ten_seconds(
-    now: list[float], duration: float, is_completed: bool, timeout: float
-) -> None:
-    adaptive = _slow_node.AdaptiveTimeout()
-    adaptive.record(now[0] - duration, is_completed=is_completed)
-    assert [adaptive.seconds(seconds) for seconds in (0, 9, 11)] == [timeout, timeout, 0]
-
-
-@pytest.mark.parametrize("sign", ["slow response", "excused timeout", "refusal"])
-def test_only_new_work_gets_more_time_at_a_slow_node(
-    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch, sign: str
-) -> None:
-    def record(connection: Any, request: Any, timeout: float, **options: bool) -> Any:
-        timeouts.setdefault(request.DESCRIPTOR.name, []).append(timeout)
-        return send(connection, request, timeout, **options)
-
-    timeouts: dict[str, list[float]] = {}
-    send = _connection.GrpcConnection.send
-    monkeypatch.setattr(_connection.GrpcConnection, "send", record)
-    monkeypatch.setattr(_slow_node, "_DURATION_MEMORY_SECONDS", PATIENCE)
-    if sign == "slow response":
-        cluster.script("Inspect", lambda _: time.sleep(0.5))
-        client.inspect("r")
-    else:
-        cluster.script("Acquire", OVERLOADED if sign == "refusal" else time_out_while_busy(client))
-    hold(client)
-    assert 2 <= timeouts["AcquireRequest"][-1] <= 5
-    assert timeouts["ReleaseRequest"] == [1]
-
-
 def test_excused_timeout_keeps_the_node_for_new_work(cluster: FakeCluster, client: Client) -> None:
     cluster.script("Acquire", time_out_while_busy(client))
     hold(client)
     assert route(cluster, "Acquire") + route(cluster, "Release") == [0, 0, 0]
 
 
-@pytest.mark.parametrize("case", ["completed before the attempt", "completed long ago", "balancer"])
+@pytest.mark.parametrize("case", ["completed before the attempt", "completed long ago"])
 def test_timeout_is_not_excused(
     cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch, case: str
 ) -> None:
@@ -178,10 +145,8 @@ def test_timeout_is_not_excused(
     step = time_out_while_busy(client)
     if case == "completed before the attempt":
         step = time_out
-    elif case == "completed long ago":
-        monkeypatch.setattr(_node, "_COMPLETING_SECONDS", 0)
     else:
-        cluster.nodes[0].node_id += 1
+        monkeypatch.setattr(_progress, "_COMPLETING_SECONDS", 0)
     cluster.script("Acquire", step)
     hold(client)
     assert route(cluster, "Acquire") == [0, 1]
@@ -200,7 +165,8 @@ def test_slow_completion_keeps_the_node_for_five_seconds(
         monkeypatch.setattr(_clock, "monotonic", lambda: monotonic() + seconds)
 
     client.inspect("r")
-    monkeypatch.setattr(_node, "_SLOW_CALL_SECONDS", 1)
+    monkeypatch.setattr(_progress, "SLOW_FACTOR", 4)
+    monkeypatch.setattr(_progress, "_COMPLETING_SECONDS", 0.5)
     cluster.script("Inspect", lambda _: skip(2))
     client.inspect("r")
     skip(seconds_later)
@@ -228,23 +194,6 @@ def test_renewal_tries_the_next_node_alone_after_an_excused_timeout(
         cluster.await_calls("Renew", 2)
     assert route(cluster, "Renew") == [0, 1]
     assert route(cluster, "Release") == [0]
-
-
-def test_excused_probe_keeps_the_waiter_and_is_repeated_without_a_pause(
-    cluster: FakeCluster, client: Client, background: Background, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def lengthen_the_pause(call: Any) -> None:
-        cluster.await_calls("Acquire")
-        monkeypatch.setattr(_node, "PROBE_SECONDS", 2 * PATIENCE)
-        time_out_while_busy(client)(call)
-
-    client.inspect("r")
-    cluster.script("Acquire", hang)
-    cluster.script("Status", lengthen_the_pause, time_out)
-    background(hold, client, PATIENCE)
-    cluster.await_calls("Acquire", 2)
-    assert route(cluster, "Status")[3:] == [0, 0]
-    assert route(cluster, "Acquire") == [0, 1]
 
 
 @pytest.mark.parametrize("sign", ["recall", "excused timeout", "refusal"])
@@ -311,7 +260,7 @@ def test_renewal_stays_at_an_overloaded_leader_only_if_it_completes_calls(
     completing_seconds: float,
     expected: list[int],
 ) -> None:
-    monkeypatch.setattr(_node, "_COMPLETING_SECONDS", completing_seconds)
+    monkeypatch.setattr(_progress, "_COMPLETING_SECONDS", completing_seconds)
     cluster.script("Renew", OVERLOADED)
     with client.hold("r"):
         clock.advance(10)
@@ -361,10 +310,10 @@ def test_completed_calls_and_time_refill_the_budget_up_to_its_maximum(now: list[
 
 
 @pytest.mark.parametrize("cause", ["timeout", "refusal", "lasting failure", "refused waiter"])
-def test_retry_waits_for_the_budget_outside_the_call_limit(
+def test_retry_waits_for_the_budget_outside_the_window(
     cluster: FakeCluster, background: Background, monkeypatch: pytest.MonkeyPatch, cause: str
 ) -> None:
-    monkeypatch.setattr(_call_limit, "CALLS_MAX", 1)
+    monkeypatch.setattr(_window, "CALLS_MAX", 1)
     monkeypatch.setattr(_slow_node, "_RETRIES_PER_SECOND", 0)
     if cause == "lasting failure":
         monkeypatch.setattr(_call, "_FREE_RETRY_SECONDS", 0)
@@ -376,27 +325,11 @@ def test_retry_waits_for_the_budget_outside_the_call_limit(
         retries = calls._retry_budget
         retries._retries, counted_at = 0, retries._counted_at
         held = background(hold, client, PATIENCE if cause == "refused waiter" else 0)
-        eventually(lambda: retries._counted_at > counted_at and calls._call_limit._free)
+        eventually(lambda: retries._counted_at > counted_at and not any(calls.window._permits))
         assert len(cluster.calls["Acquire"]) == 1
         client.inspect("r")
         held.result(PATIENCE / 2)
-    assert calls._call_limit._free == 1
-
-
-def test_retry_returns_to_the_front_of_the_call_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def main() -> None:
-        limit, budget = _call_limit.CallLimit(), _call_limit.Budget(PATIENCE)
-        running, new, retried = (_call_limit.Permit(limit, budget, None) for _ in range(3))
-        await running.enter()
-        waiting = asyncio.create_task(new.enter())
-        retry = asyncio.create_task(_slow_node.RetryBudget().take(budget, 0, retried))
-        await asyncio.sleep(0)
-        running.leave()
-        done, _ = await asyncio.wait([waiting, retry], return_when=asyncio.FIRST_COMPLETED)
-        assert done == {retry}
-
-    monkeypatch.setattr(_call_limit, "CALLS_MAX", 1)
-    asyncio.run(main())
+    assert not any(calls.window._permits)
 
 
 @pytest.mark.usefixtures("_no_retries")
@@ -408,9 +341,9 @@ def test_empty_budget_allows_one_attempt_in_the_last_second(
         now[0] += seconds
 
     monkeypatch.setattr(_clock, "sleep", sleep)
-    retries, budget = _slow_node.RetryBudget(), _call_limit.Budget(10)
-    assert (asyncio.run(retries.take(budget, 0, None)), now[0]) == (True, 9)
-    assert (asyncio.run(retries.take(budget, 9, None)), now[0]) == (False, 10)
+    retries, budget = _slow_node.RetryBudget(), _budget.Budget(10)
+    assert (asyncio.run(retries.take(budget, 0)), now[0]) == (True, 9)
+    assert (asyncio.run(retries.take(budget, 9)), now[0]) == (False, 10)
 
 
 @pytest.mark.usefixtures("_no_retries")

@@ -4,8 +4,8 @@ import math
 import secrets
 
 from . import _clock
+from ._budget import Budget
 from ._call import ATTEMPT_SECONDS, longest_wait, out_of_time
-from ._call_limit import Budget
 from ._cleanup import CleanupJob
 from ._errors import CallFailedError, NotAcquiredError, temporary_failure
 from ._lease import Grant
@@ -15,6 +15,7 @@ from ._operation import Services
 from ._renewal import end_reason, renew_request
 from ._ticket import Ticket
 from ._validate import SECONDS_MAX
+from ._window import Lane
 from .guard._fence import Fence
 from .v1 import issuer_pb2 as pb
 
@@ -66,7 +67,8 @@ class Acquisition:
         request.items[0].ttl_ms = round(keep * 1000)
         # After a failure, the cleanup must last as long as the grant can.
         self._request.ttl_ms = max(self._request.ttl_ms, request.items[0].ttl_ms)
-        response, _ = await self._services.calls.call_now(
+        response, _ = await self._services.calls.call_in_lane(
+            Lane.IMMEDIATE,
             lambda: request,
             Budget(self.timeout),
             attempt_timeout=min(ATTEMPT_SECONDS, self._ttl / 6),
@@ -154,8 +156,8 @@ class Acquisition:
         """Renews a grant whose remaining time is unknown or short. Returns None if it expired."""
         request = renew_request([grant])
         while self.budget.remaining() > 0:
-            response, sent = await self._services.calls.call_now(
-                lambda: request, self.budget, attempt_timeout=_CLAIM_ATTEMPT_SECONDS
+            response, sent = await self._services.calls.call_in_lane(
+                Lane.IMMEDIATE, lambda: request, self.budget, attempt_timeout=_CLAIM_ATTEMPT_SECONDS
             )
             outcome: pb.RenewOutcome = response.outcomes[0]
             if not outcome.HasField("renewed"):

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from ._call_limit import Budget
+from ._budget import Budget
 from ._errors import CallFailedError, FencepostError, InvalidArgumentError
 from ._node import Code
 from ._operation import Operation, Services

@@ -4,16 +4,18 @@ import asyncio
 import itertools
 import math
 from collections.abc import Callable, Coroutine
+from contextlib import closing
 from typing import Any, NamedTuple
 
 from google.protobuf.message import Message
 
 from . import _clock
 from ._backoff import Backoff
-from ._call_limit import Budget, CallLimit, Permit
+from ._budget import Budget
 from ._discovery import KnownCluster, other_cluster
 from ._errors import CallFailedError
 from ._events import EventQueue
+from ._flow import Congestion, Flow
 from ._loop import await_either
 from ._members import Members
 from ._node import PROBE_SECONDS, AttemptError, Code, Connection, Node, OldNodeError
@@ -21,7 +23,7 @@ from ._router import Router
 from ._settings import Settings
 from ._slow_node import RetryBudget
 from ._threads import warn
-from .v1.cluster_pb2 import StatusRequest
+from ._window import Lane
 from .v1.guard_pb2 import AdmitRequest
 from .v1.issuer_pb2 import (
     AcquireRequest,
@@ -36,8 +38,6 @@ ATTEMPT_SECONDS = 1.0
 # Longer than an election. Without a warning, a wrong address would look like a long queue.
 _WARNING_DELAY = 3.0
 _WARNING_INTERVAL = 60.0
-# The longest that a waiting Acquire counts as a call in progress. This paces a burst of them.
-_SENDING_SECONDS = 0.01
 # A failover takes less time than this, and so costs none of the budget for retries.
 _FREE_RETRY_SECONDS = 1.0
 _WITH_EFFECT = (AcquireRequest, ResumeRequest, RenewRequest, ReleaseRequest, AdmitRequest)
@@ -63,10 +63,10 @@ class Calls:
         self._members = Members(settings, self._router, is_in_use)
         self.cluster = KnownCluster(settings.cluster_id, on_replaced, self._members.observe)
         self._attempts = itertools.count(1)
-        self._call_limit = CallLimit()
+        self._congestion = Congestion()
+        self.window = self._congestion.window
         self._retry_budget = RetryBudget()
         self._verification: asyncio.Task[Exception | None] | None = None
-        self._last_error = AttemptError("no response", Code.DEADLINE_EXCEEDED)
         self._warned_at = -math.inf
 
     async def close(self) -> None:
@@ -82,74 +82,69 @@ class Calls:
         once: bool = False,
         is_urgent: bool = False,
     ) -> Reply:
-        """Like `call_now`, but after the earlier calls of a burst.
+        """Like `call_in_lane`, for a call that does not follow an Acquire of this client.
 
         With `once`, an attempt that can have had an effect is the last, so it gets all the time.
         """
         budget = budget or Budget(self.timeout)
-        permit = Permit(self._call_limit, budget, _SENDING_SECONDS if wait else None)
 
         def retry(error: AttemptError) -> bool:
-            permit.was_answered = not error.retryable
             return error.retryable and not (once and budget.can_have_had_effect)
 
-        try:
-            if not await permit.enter():
-                raise self._failure(self._last_error, budget)
-            timeout = self.timeout if once else ATTEMPT_SECONDS
-            reply = await self.call_now(
-                request,
-                budget,
-                attempt_timeout=timeout,
-                wait=wait,
-                retry=retry,
-                permit=permit,
-                is_urgent=is_urgent,
-            )
-            permit.was_answered = True
-            return reply
-        finally:
-            permit.leave()
+        return await self.call_in_lane(
+            Lane.NEW,
+            request,
+            budget,
+            attempt_timeout=self.timeout if once else ATTEMPT_SECONDS,
+            wait=wait,
+            retry=retry,
+            is_urgent=is_urgent,
+        )
 
-    async def call_now(
+    async def call_in_lane(
         self,
+        lane: Lane | None,
         request: Callable[[], Message],
         budget: Budget,
         *,
         attempt_timeout: float = ATTEMPT_SECONDS,
         wait: float = 0,
         retry: Callable[[AttemptError], bool] = lambda error: error.retryable,
-        permit: Permit | None = None,
-        is_urgent: bool = True,
+        is_urgent: bool = False,
     ) -> Reply:
         """Sends `request()` until a node answers, or the budget ends.
 
         With a `wait`, an attempt stays open for that long if its node answers probes.
-        Only the calls that follow an Acquire of this client have no `permit`.
+        Without a `lane`, it bypasses the congestion window, and keeps its own timeout.
         """
-        is_timed = not is_urgent and not wait
+        flow = Flow(self._congestion, lane, budget, has_wait=wait > 0, is_urgent=is_urgent)
 
         async def attempt(node: Node, backoff: Backoff) -> Reply:
             connection, sent, message = node.connection(), _clock.now(), request()
-            number, began = next(self._attempts), _clock.monotonic()
-            timeout = attempt_timeout * backoff.timeout_scale
+            number, began, is_urgent = next(self._attempts), _clock.monotonic(), flow.is_urgent()
             if wait:
-                timeout = longest_wait(wait) + self.timeout
-            elif is_timed:
-                timeout = max(timeout, node.timeout.seconds(began))
+                timeout, extension = (
+                    min(longest_wait(wait) + self.timeout, budget.remaining()),
+                    None,
+                )
+                flow.leave_when_accepted(node, connection, began)
+            else:
+                least = attempt_timeout * backoff.timeout_scale
+                timeout, extension = flow.timing(node, connection, began, least)
             had_effect = budget.can_have_had_effect
             budget.can_have_had_effect |= isinstance(message, _WITH_EFFECT)
-            call = connection.send(message, min(timeout, budget.remaining()), is_urgent=is_urgent)
+            call = connection.send(message, timeout, is_urgent=is_urgent, extension=extension)
             try:
                 if wait:
                     call = self._while_alive(node, connection, call, backoff, budget)
                 response = await call
+            except asyncio.CancelledError:
+                flow.record_cancellation(node, connection, began)
+                raise
             except AttemptError as error:
                 # The timeout of a waiter is that of a probe.
-                error.is_excused |= error.timed_out and not wait and connection.is_slow()
-                is_busy = error.is_excused or (error.is_overloaded and node in self._router.leaders)
-                if is_timed and is_busy:
-                    node.timeout.record(began, is_completed=False)
+                if error.timed_out and not wait:
+                    error.is_excused |= connection.progress.is_between_clumps()
                 is_unknown = error.code is Code.UNIMPLEMENTED and not error.is_from_node
                 if is_unknown and isinstance(message, ResumeRequest):
                     budget.can_have_had_effect = had_effect
@@ -163,23 +158,14 @@ class Calls:
                     raise AttemptError(f"{node} is no longer a member") from None
                 raise
             self._accept(node, number, response)
-            connection.record_completion(began, has_wait=wait > 0)
+            flow.record_completion(node, connection, began, is_urgent)
             self._retry_budget.add()
-            if is_timed:
-                node.timeout.record(began, is_completed=True)
             return Reply(response, sent)
 
         try:
-            return await self._retry(
-                attempt,
-                budget,
-                retry,
-                follows_acquire=permit is None,
-                is_urgent=is_urgent,
-                has_wait=wait > 0,
-                permit=permit,
-            )
+            return await self._retry(attempt, flow, budget, retry)
         finally:
+            flow.close()
             if budget.outage:
                 budget.outage.end()
 
@@ -195,16 +181,17 @@ class Calls:
                 request.after.CopyFrom(response.cursor)
 
             connection, number = node.connection(), next(self._attempts)
+            flow.leave_when_accepted(node, connection, _clock.monotonic())
             call = connection.watch(request, advance)
             await self._while_alive(node, connection, call, backoff, budget)
 
-        # Another node may have room for a watch. It is urgent because it never refills the budget.
-        await self._retry(
-            attempt,
-            budget,
-            lambda e: e.retryable or e.code is Code.RESOURCE_EXHAUSTED,
-            is_urgent=True,
-        )
+        # It is urgent because it never refills the budget for retries.
+        flow = Flow(self._congestion, Lane.NEW, budget, has_wait=True, is_urgent=True)
+        with closing(flow):
+            # Another node may have room for a watch.
+            await self._retry(
+                attempt, flow, budget, lambda e: e.retryable or e.code is Code.RESOURCE_EXHAUSTED
+            )
 
     async def watch_once(
         self, request: WatchRequest, receive: Callable[[WatchResponse], None]
@@ -247,27 +234,29 @@ class Calls:
     async def _retry(
         self,
         attempt: Callable[[Node, Backoff], Coroutine[Any, Any, Reply]],
+        flow: Flow,
         budget: Budget,
         retry: Callable[[AttemptError], bool],
-        *,
-        is_urgent: bool,
-        follows_acquire: bool = False,
-        has_wait: bool = False,
-        permit: Permit | None = None,
     ) -> Reply:
         backoff, began, timeouts = Backoff(), _clock.monotonic(), 0
         old_node: OldNodeError | None = None
         while True:
+            while not await flow.enter():
+                cause = self.window.failure or AttemptError("no response", Code.DEADLINE_EXCEEDED)
+                if budget.remaining() <= 0:
+                    raise self._failure(old_node or cause, budget)
+                self._report_failure(cause, backoff, budget)
             node, credentials, sent = None, self._router.credentials, _clock.monotonic()
             try:
                 timeout = ATTEMPT_SECONDS * backoff.timeout_scale
-                if self.cluster.needs_verification(not follows_acquire):
+                if self.cluster.needs_verification(not flow.follows_acquire):
                     await self._verify(timeout, budget)
                 node = self._router.choose(backoff)
-                if node.is_foreign and not follows_acquire:
+                if node.is_foreign and not flow.follows_acquire:
                     await self._require_own_cluster(node, min(timeout, budget.remaining()))
                 return await attempt(node, backoff)
             except AttemptError as error:
+                flow.record_failure(error, sent)
                 reloader = self._router.reloader
                 if reloader and error.code is Code.UNAUTHENTICATED and not error.is_outdated:
                     await reloader.reread(budget.remaining())
@@ -277,22 +266,18 @@ class Calls:
                     if retry(error) and budget.remaining() > 0:
                         continue
                     raise self._failure(error, budget) from None
-                if error.retryable and not error.is_recall:
-                    self._last_error = error
                 if isinstance(error, OldNodeError) and not old_node:
                     old_node = error
                     backoff.reset()  # Begins the last round.
-                may_retry = retry(error)
-                # A waiter may have a position in the queue, which it keeps only for a short time.
-                is_urgent_now = is_urgent or (has_wait and budget.can_have_had_effect)
+                may_retry, is_urgent = retry(error), flow.is_urgent()
                 # A NAT forgets all connections. Trying each of five would outlast a lease.
                 is_unanswered = error.timed_out and not error.saw_completions
                 timeouts += is_unanswered
                 if is_unanswered and timeouts == 2:
                     for each in self._router.all:
-                        each.retire_if_silent(each.connections[-1], began, is_urgent_now)
+                        each.retire_if_silent(each.connections[-1], began, is_urgent)
                 if node and (error.is_recall or error.is_excused or error.is_overloaded):
-                    pause = self._router.plan_retry(node, error, backoff, sent, is_urgent_now)
+                    pause = self._router.plan_retry(node, error, backoff, sent, is_urgent)
                 else:
                     self._record_failure(node, error, may_retry)
                     nodes = self._router.round_of(backoff)
@@ -303,9 +288,9 @@ class Calls:
                     raise self._failure(old_node or error, budget) from None
                 if not error.is_recall:
                     self._report_failure(error, backoff, budget)
-                is_free = is_urgent_now or not _takes_a_retry(error, backoff, has_wait)
+                is_free = is_urgent or not _takes_a_retry(error, backoff, flow.has_wait)
                 await _clock.sleep(pause)
-                if not is_free and not await self._retry_budget.take(budget, sent, permit):
+                if not is_free and not await self._retry_budget.take(budget, sent):
                     raise self._failure(old_node or error, budget) from None
 
     def _record_failure(self, node: Node | None, error: AttemptError, may_retry: bool) -> None:
@@ -315,6 +300,8 @@ class Calls:
             self._router.refresh()  # The node works, but the credentials may be old.
         elif node:
             self._router.avoid(node)
+            if error.timed_out:
+                node.measure_delay()  # A late answer shows that the node is only slow.
 
     def _report_failure(self, error: AttemptError, backoff: Backoff, budget: Budget) -> None:
         """Reports an attempt that will be retried."""
@@ -365,7 +352,7 @@ class Calls:
         That cluster refuses an Acquire by its `asked_at`, but could apply other new work.
         """
         try:
-            status = await node.connection().send(StatusRequest(), timeout)
+            status = await node.connection().read_status(timeout)
         except AttemptError as error:
             if error.retryable:
                 raise

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from google.protobuf.message import Message
 
 from . import _clock
+from ._budget import Budget
 from ._call import ATTEMPT_SECONDS, Calls
-from ._call_limit import CALLS_MAX, Budget
 from ._errors import CallFailedError
 from ._limits import Limits
 from ._loss import REVOKED, SUPERSEDED, Loss
@@ -21,6 +21,7 @@ from ._node import AttemptError, Code
 from ._promise import Promise
 from ._renewal import end_reason
 from ._threads import warn
+from ._window import CALLS_MAX, Lane
 from .v1 import issuer_pb2 as pb
 
 # A job takes about 2 kB.
@@ -88,8 +89,8 @@ class Cleanup:
         self._retrying: asyncio.Task[None] | None = None
         self._retried: CleanupJob | None = None  # the job of that task
         self._is_failing = False
-        # Follows a slow cluster, so that not each job has to find that out.
-        self._attempt_timeout = ATTEMPT_SECONDS
+        # For the failed jobs. It follows the last retry, so that not each has to find it out.
+        self._retry_timeout = ATTEMPT_SECONDS
         self._timer: asyncio.TimerHandle | None = None
 
     def add(self, job: CleanupJob) -> None:
@@ -112,7 +113,8 @@ class Cleanup:
             self._tasks.add(asyncio.create_task(self._send(self._new[0])))
             self._new.popleft()
         while self._failed and not self._is_failing and len(self._tasks) < CALLS_MAX:
-            self._tasks.add(asyncio.create_task(self._send(next(iter(self._failed)))))
+            job = next(iter(self._failed))
+            self._tasks.add(asyncio.create_task(self._send(job, self._retry_timeout)))
             self._take_failed()
         if self._failed and self._is_failing and not self._retrying:
             self._retrying = asyncio.create_task(self._send(next(iter(self._failed))))
@@ -136,7 +138,7 @@ class Cleanup:
         for job in list(self._jobs):
             _warn_of(job, reason)
 
-    async def _send(self, job: CleanupJob) -> None:
+    async def _send(self, job: CleanupJob, timeout: float = ATTEMPT_SECONDS) -> None:
         """Makes one attempt, or as the retrying task, as many as it takes to get a response."""
         task = asyncio.current_task()
         is_retrying, is_refused, pause = task is self._retrying, False, 0.0
@@ -160,12 +162,14 @@ class Cleanup:
             return True
 
         try:
-            response, sent = await self._calls.call_now(
-                request, Budget(math.inf), attempt_timeout=self._attempt_timeout, retry=retry
+            lane = Lane.IMMEDIATE if is_retrying else Lane.CLEANUP  # Only one task retries.
+            response, sent = await self._calls.call_in_lane(
+                lane, request, Budget(math.inf), attempt_timeout=timeout, retry=retry
             )
             self._is_failing = False
-            round_trip = _clock.now().since(sent)
-            self._attempt_timeout = min(max(ATTEMPT_SECONDS, 2 * round_trip), _ATTEMPT_SECONDS_MAX)
+            if is_retrying:
+                needed = 2 * _clock.now().since(sent)
+                self._retry_timeout = min(max(ATTEMPT_SECONDS, needed), _ATTEMPT_SECONDS_MAX)
             if job.completes_with(response):
                 self._finish(job)
             elif not job.done.is_done():

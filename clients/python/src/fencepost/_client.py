@@ -65,6 +65,8 @@ class Client:
         endpoints: All nodes, as a list or as "host:port,host:port". The default is those of
             `fencepost dev`.
         timeout: How long a call may take with all retries, without its wait. The default is 10 s.
+            In a burst, calls wait in the client's queue. While the cluster completes the calls
+            ahead, the time in that queue postpones a call's deadline.
         cluster_id: The only cluster to accept. The first call then waits for no far or dead node.
         holder: The start of holder names, by default user@host:pid. Each hold adds a random end.
         ca: A PEM file with the CAs of the cluster. It turns on TLS.

@@ -28,6 +28,7 @@ from ._errors import FencepostError
 from ._fork import gate, never_finalized
 from ._loop import complete
 from ._node import AttemptError, Code, Connection, Node
+from ._progress import Extension
 from ._threads import Signal, is_client_call, require_real_threads, spawn
 from .v1.cluster_pb2_grpc import ClusterStub
 from .v1.guard_pb2 import AdmitRequest
@@ -40,6 +41,8 @@ from .v1.issuer_pb2_grpc import IssuerStub, TicketsStub
 _LATE_SECONDS = 1.0
 # That time passes in steps. A stall takes only one, and gRPC's thread can run between them.
 _LATE_STEPS = 10
+# A timer that is so late shows a stall, after which gRPC's thread gets this time to catch up.
+_STALL_SECONDS = 0.02
 # How long gRPC's thread waits for the next call. A fork waits for this too.
 _IDLE_SECONDS = 0.02
 # gRPC has no other sign that a request has not left the process.
@@ -48,8 +51,7 @@ _NOT_CONNECTED = "failed to connect to all addresses"
 
 class GrpcConnection(Connection):
     def __init__(self, node: Node) -> None:
-        super().__init__()
-        self._node = node
+        super().__init__(node)
         self._channel: grpc.Channel | None = None
         self._methods: dict[str, Any] = {}
         self._tls = node.credentials.tls if node.credentials else None
@@ -80,13 +82,16 @@ class GrpcConnection(Connection):
         *,
         is_background: bool = False,
         is_urgent: bool = False,
+        extension: Extension | None = None,
     ) -> Any:
         began, credentials = _clock.monotonic(), self._node.credentials
         stays_open = is_background or (isinstance(request, AcquireRequest) and request.wait_ms > 0)
         was_sent = False
+        if extension and extension.limit <= timeout:
+            extension = None
         try:
             while True:
-                call = await self._attempt(request, began + timeout, stays_open)
+                call = await self._attempt(request, began, timeout, extension, stays_open)
                 if call.code() is Code.OK:
                     break
                 if not call.cancelled():
@@ -100,25 +105,38 @@ class GrpcConnection(Connection):
         except AttemptError as error:
             error.can_have_had_effect |= was_sent
             if error.timed_out:
-                error.is_excused = error.saw_completions = self.is_completing(began)
+                error.is_excused = error.saw_completions = self.progress.is_completing(began)
                 self._node.retire_if_silent(self, began, is_urgent)
             raise
         response = call.result()
         header = response.header
-        self._record_response(header.node_id)
+        self._received_at = _clock.monotonic()
+        self.progress.record_responder(header.node_id)
         if not header.cluster_id:
             raise AttemptError(f"{self._node} is in no cluster: {header.why_no_part}")
         return response
 
-    async def _attempt(self, request: Message, deadline: float, stays_open: bool) -> Any:
+    async def _attempt(
+        self,
+        request: Message,
+        began: float,
+        timeout: float,
+        extension: Extension | None,
+        stays_open: bool,
+    ) -> Any:
         """Returns a call that has ended."""
+        deadline = began + (extension.limit if extension else timeout)
         # gRPC adds a timeout to `time.time()`. If that is faked, only the timer ends the call.
         has_deadline = not _clock.is_wall_clock_faked()
         loop = asyncio.get_running_loop()
         done: asyncio.Future[None] = loop.create_future()
         call = await self._start(request, deadline if has_deadline else None, stays_open, done)
         try:
-            timer = loop.call_at(deadline, _expire, done, has_deadline * _LATE_STEPS)
+            if extension:
+                due = began + timeout
+                timer = loop.call_at(due, _extend, done, extension.remaining, due, deadline)
+            else:
+                timer = loop.call_at(deadline, _expire, done, has_deadline * _LATE_STEPS)
             try:
                 await done
             finally:
@@ -243,6 +261,26 @@ class GrpcConnection(Connection):
         current = self._node.credentials
         is_old = current is not None and (current != credentials or current.tls != self._tls)
         return AttemptError(message, code, info, was_sent=was_sent, had_old_credentials=is_old)
+
+
+def _extend(
+    done: asyncio.Future[None],
+    remaining: Callable[[], float],
+    due: float,
+    deadline: float,
+    stalls: int = 0,
+) -> None:
+    """Ends the wait for a call whose timeout has passed, unless its node makes progress."""
+    if done.done():
+        return
+    now = _clock.monotonic()
+    rest = min(remaining(), deadline - now)
+    if rest <= 0 and now > due + _STALL_SECONDS and stalls < _LATE_STEPS:
+        rest, stalls = _STALL_SECONDS, stalls + 1
+    if rest > 0:
+        done.get_loop().call_at(now + rest, _extend, done, remaining, now + rest, deadline, stalls)
+    else:
+        complete(done)
 
 
 def _expire(done: asyncio.Future[None], steps: int) -> None:

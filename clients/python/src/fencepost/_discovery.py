@@ -12,7 +12,7 @@ from . import _clock
 from ._errors import CallFailedError
 from ._node import AttemptError, Node
 from ._router import Router
-from .v1.cluster_pb2 import StatusRequest, StatusResponse
+from .v1.cluster_pb2 import StatusResponse
 from .v1.issuer_pb2 import ResponseHeader
 
 # How long the other nodes may take after the first response. Later responses are still compared.
@@ -125,7 +125,7 @@ class KnownCluster:
 
         async def is_stranger(node: Node) -> bool:
             with suppress(AttemptError):
-                status = await node.connection().send(StatusRequest(), timeout, is_urgent=True)
+                status = await node.connection().read_status(timeout, is_urgent=True)
                 if not self.accepts(node, status.header):
                     return True
             self._strangers.pop(node, None)
@@ -163,8 +163,7 @@ class KnownCluster:
         async def read(node: Node) -> None:
             try:
                 # After the first contact, renewals may be waiting for this.
-                call = node.connection().send(StatusRequest(), timeout, is_urgent=bool(self.issuer))
-                status = await call
+                status = await node.connection().read_status(timeout, is_urgent=bool(self.issuer))
                 router.reject_if_reused(node, status.header, self.cluster_id)
             except AttemptError as error:
                 router.avoid(node)

@@ -10,8 +10,8 @@ from typing import NoReturn
 
 from . import _validate
 from ._acquisition import Acquisition
+from ._budget import Budget
 from ._call import out_of_time
-from ._call_limit import Budget
 from ._errors import CallFailedError, InvalidArgumentError, LeaseLostError, NotAcquiredError
 from ._hold import BaseHold
 from ._holding import Holding, Terms, incomplete

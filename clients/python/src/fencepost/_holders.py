@@ -6,7 +6,7 @@ import weakref
 from dataclasses import dataclass
 
 from . import _clock, _validate
-from ._call_limit import Budget
+from ._budget import Budget
 from ._errors import CallFailedError, HoldCancelledError
 from ._node import Code
 from ._operation import Operation, Services

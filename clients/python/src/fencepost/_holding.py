@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from . import _clock
 from ._acquisition import Acquisition
+from ._budget import Budget
 from ._call import Calls
-from ._call_limit import Budget
 from ._cleanup import CleanupJob
 from ._errors import (
     CallFailedError,
@@ -78,6 +78,8 @@ class Holding(Operation[list[Grant]]):
         self._names = names
         self._began = _clock.monotonic()
         self._wait_end = self._began + terms.wait
+        # Only the first call of a hold joins the end of the window's queue, and each poll.
+        self._has_begun = False
         # All that may need a cleanup.
         self._parts: list[Acquisition] = []
         # The grants for the caller.
@@ -163,7 +165,9 @@ class Holding(Operation[list[Grant]]):
 
     def _read_budget(self, calls: Calls) -> Budget:
         """Lets a call outlast an outage until the wait ends."""
-        return Budget(max(self._remaining_wait(), self._timeout or calls.timeout))
+        seconds = max(self._remaining_wait(), self._timeout or calls.timeout)
+        has_begun, self._has_begun = self._has_begun, True
+        return Budget(seconds, has_begun=has_begun)
 
     def _blocks_holder(self, resource: str) -> bool:
         """Returns whether the caller's transaction has locked a mark that the holder needs."""
@@ -171,6 +175,7 @@ class Holding(Operation[list[Grant]]):
 
     async def _acquire(self, part: Acquisition) -> Grant:
         self._parts.append(part)
+        part.budget.has_begun, self._has_begun = self._has_begun, True
         try:
             return await part.acquire()
         except NotAcquiredError:

@@ -15,7 +15,7 @@ from ._node import AttemptError, Node
 from ._router import Router, addresses_of
 from ._settings import Settings
 from ._threads import warn
-from .v1.cluster_pb2 import StatusRequest, StatusResponse
+from .v1.cluster_pb2 import StatusResponse
 from .v1.issuer_pb2 import ResponseHeader
 
 _ASK_INTERVAL = 60.0
@@ -170,7 +170,7 @@ class Members:
     async def _status(self, node: Node) -> StatusResponse | None:
         """Returns the status of a node, if it answers for the client's cluster."""
         with suppress(AttemptError):
-            call = node.connection().send(StatusRequest(), _STATUS_SECONDS, is_background=True)
+            call = node.connection().read_status(_STATUS_SECONDS, is_background=True)
             status: StatusResponse = await call
             self._router.reject_if_reused(node, status.header, self._cluster_id)
             if status.header.cluster_id == self._cluster_id:

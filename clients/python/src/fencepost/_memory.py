@@ -18,6 +18,7 @@ from ._holders import ENDS
 from ._lease import Grant
 from ._loss import REVOKED
 from ._node import AttemptError, Connection, Node
+from ._progress import Extension
 from ._promise import Promise
 from ._renewal import end_reason
 from ._runtime import Transport
@@ -122,7 +123,7 @@ class MemoryTransport(Transport):
         self._mutex = threading.RLock()
 
     def connect(self, node: Node) -> Connection:
-        return _MemoryConnection(self)
+        return _MemoryConnection(node, self)
 
     def on_grant(self, grant: Grant) -> None:
         with self.resource(grant.fence.resource) as resource:
@@ -190,8 +191,8 @@ class MemoryTransport(Transport):
 
 
 class _MemoryConnection(Connection):
-    def __init__(self, cluster: MemoryTransport) -> None:
-        super().__init__()
+    def __init__(self, node: Node, cluster: MemoryTransport) -> None:
+        super().__init__(node)
         self._cluster = cluster
 
     async def send(
@@ -201,6 +202,7 @@ class _MemoryConnection(Connection):
         *,
         is_background: bool = False,
         is_urgent: bool = False,
+        extension: Extension | None = None,
     ) -> Any:
         self._cluster.require_available()
         response: Any

@@ -4,6 +4,7 @@ import asyncio
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 import grpc
@@ -11,7 +12,9 @@ from google.protobuf.message import Message
 
 from . import _clock
 from ._credentials import Credentials
-from ._slow_node import AdaptiveTimeout, ReconnectPause, uniform
+from ._delay import DelayMeter
+from ._progress import SILENCE_SECONDS_MAX, URGENT_SILENCE_SECONDS_MAX, Extension, Progress
+from ._slow_node import ReconnectPause, uniform
 from .v1.cluster_pb2 import StatusRequest, StatusResponse
 from .v1.issuer_pb2 import WatchRequest, WatchResponse
 
@@ -19,13 +22,8 @@ Code = grpc.StatusCode
 
 # The pause before a probe, and its first timeout. A waiter has 1.5 s to reach another node.
 PROBE_SECONDS = 0.5
-# A node that has completed a call so recently is slow, not dead.
-_COMPLETING_SECONDS = 0.5
-# A call that took longer excuses timeouts for four times its duration, up to the maximum.
-_SLOW_CALL_SECONDS = 0.25
-_SLOW_SECONDS_MAX = 5.0
-# A connection counts as one to a load balancer for so long after another node has answered on it.
-_BALANCED_SECONDS = 60.0
+# The longest timeout at a congested node that leaves a waiter that time.
+_SLOW_PROBE_SECONDS_MAX = 0.9
 # How long new work waits for the first response on a connection. A busy node accepts it late.
 _HANDSHAKE_SECONDS = 5.0
 # The least time between two connections that are retired because they lead to another cluster.
@@ -67,7 +65,7 @@ class AttemptError(Exception):
         self.timed_out = code in (Code.DEADLINE_EXCEEDED, Code.CANCELLED)
         # Whether it timed out while the node completed other calls.
         self.saw_completions = False
-        # Whether it did so, or timed out soon after a slow completion.
+        # Whether it did so, or timed out before the next clump of completions was due.
         self.is_excused = False
         delay = (info or {}).get("retry_after_ms", "")
         self.retry_after = int(delay) / 1000 if delay.isdecimal() else 0.0
@@ -96,18 +94,14 @@ class OldNodeError(AttemptError):
 class Connection(ABC):
     """Carries attempts to one node. A retired one finishes its calls, but gets no new ones."""
 
-    def __init__(self) -> None:
+    def __init__(self, node: "Node") -> None:
+        self._node = node
         self.is_retired = False
         self.is_closed = False
         self.status: StatusResponse | None = None  # from the last probe
-        # When it last returned a response that needs the leader. A cut-off node answers `Status`.
-        self._completed_at = -math.inf
-        self._slow_until = -math.inf
+        self.progress = Progress()
         self._opened_at = math.inf
         self._received_at = -math.inf
-        self._node_id = 0
-        self._node_changed_at = -math.inf
-        self._is_probe_overdue = False
         self._probes: dict[float, asyncio.Task[float | AttemptError]] = {}
 
     @abstractmethod
@@ -118,6 +112,7 @@ class Connection(ABC):
         *,
         is_background: bool = False,
         is_urgent: bool = False,
+        extension: Extension | None = None,
     ) -> Any:
         """Calls the method that takes `request`, and returns the response of a cluster member.
 
@@ -128,6 +123,15 @@ class Connection(ABC):
     @abstractmethod
     async def watch(self, request: WatchRequest, receive: Callable[[WatchResponse], None]) -> Any:
         """Passes on the messages of a watch until it fails. `receive` advances `request.after`."""
+
+    async def read_status(self, timeout: float, **options: Any) -> StatusResponse:
+        """Like `send`, and also takes a sample of the node's queueing delay."""
+        sent = _clock.monotonic()
+        status: StatusResponse = await self.send(StatusRequest(), timeout, **options)
+        header = status.header
+        is_leader = header.node_id != 0 and header.node_id == header.leader.node_id
+        self._node.delay.record_status(sent, is_leader)
+        return status
 
     def retire(self) -> None:
         self.is_retired = True
@@ -140,30 +144,6 @@ class Connection(ABC):
         is_new = _clock.monotonic() < self._opened_at + _HANDSHAKE_SECONDS
         return is_new and self._received_at == -math.inf
 
-    def record_completion(self, began: float, *, has_wait: bool) -> None:
-        now = self._completed_at = _clock.monotonic()
-        if not has_wait and (took := now - began) > _SLOW_CALL_SECONDS:
-            self._slow_until = max(self._slow_until, now + min(4 * took, _SLOW_SECONDS_MAX))
-
-    def is_completing(self, since: float = -math.inf) -> bool:
-        """Returns whether its node has just completed a call, and after `since`."""
-        after = max(since, _clock.monotonic() - _COMPLETING_SECONDS)
-        return not self._is_balanced() and self._completed_at > after
-
-    def is_slow(self) -> bool:
-        """A node that is short of CPU time sends its responses in clumps that are seconds apart."""
-        return not self._is_balanced() and _clock.monotonic() < self._slow_until
-
-    def _is_balanced(self) -> bool:
-        """Behind a load balancer, the calls that one node completes say nothing about another."""
-        return _clock.monotonic() < self._node_changed_at + _BALANCED_SECONDS
-
-    def _record_response(self, node_id: int) -> None:
-        self._received_at = _clock.monotonic()
-        if self._node_id not in (0, node_id):
-            self._node_changed_at = self._received_at
-        self._node_id = node_id
-
     def close(self) -> None:
         """Fails the open calls. `is_closed` follows when they have ended."""
         self.is_retired = self.is_closed = True
@@ -175,23 +155,30 @@ class Connection(ABC):
         return self._probes[timeout]
 
     async def _probe(self, timeout: float) -> float | AttemptError:
-        if not self._is_probe_overdue:
-            await _clock.sleep(PROBE_SECONDS)
-        self._is_probe_overdue = False
-        start = _clock.monotonic()
+        await _clock.sleep(PROBE_SECONDS)
+        start, timeout = _clock.monotonic(), max(timeout, self._slow_probe_timeout())
+        # It has a limit, because a load balancer goes unnoticed while one node answers all calls.
+        extension = Extension(
+            SILENCE_SECONDS_MAX, partial(self.progress.remaining_for_probe, start)
+        )
         try:
-            self.status = await self.send(StatusRequest(), timeout, is_urgent=True)
+            self.status = await self.read_status(timeout, is_urgent=True, extension=extension)
         except AttemptError as error:
             self.status = None
-            if error.is_excused:
-                # With a pause, a node that freezes now would be noticed later than usual.
-                self._is_probe_overdue = True
             # A rate limit says nothing about the calls that are open.
-            elif error.unavailable and error.code is not Code.RESOURCE_EXHAUSTED:
+            if error.unavailable and error.code is not Code.RESOURCE_EXHAUSTED:
                 # This ends a waiting call, which was sent even if the probe was not.
                 error.can_have_had_effect = True
                 return error
         return _clock.monotonic() - start
+
+    def _slow_probe_timeout(self) -> float:
+        """Returns the least that a probe should get at a congested node, and otherwise 0."""
+        delay = self._node.delay
+        # A waiter has more time to leave a dead leader, whose successor keeps positions for longer.
+        if (sample := delay.sample()) and sample.is_leader and not self.progress.is_balanced():
+            return min(delay.timeout(), URGENT_SILENCE_SECONDS_MAX)
+        return min(delay.timeout(), _SLOW_PROBE_SECONDS_MAX)
 
 
 class Node:
@@ -203,7 +190,9 @@ class Node:
         address: str,
         credentials: Credentials | None,
         connect: Callable[["Node"], Connection],
+        slow_timeout: Callable[[], float],
     ) -> None:
+        """`slow_timeout` returns the longest timeout that any congested node needs, or 0."""
         self.endpoint = endpoint
         self.address = address
         self.credentials = credentials
@@ -213,7 +202,11 @@ class Node:
         self.is_foreign = False
         # Whether it is a member that the client has found, and no configured endpoint.
         self.is_learned = False
-        self.timeout = AdaptiveTimeout()
+        # Its connections share this, because a timeout retires one before a late answer can come.
+        self.delay = DelayMeter()
+        self._measurement: asyncio.Task[None] | None = None
+        self._slow_timeout = slow_timeout
+        self._grace_ends_at = -math.inf
         self._reconnect_pause = ReconnectPause()
         self._foreign_retired_at = -math.inf
         self._connect = connect
@@ -236,6 +229,23 @@ class Node:
         token = self.credentials and self.credentials.access_token
         return (("authorization", f"Bearer {token}"),) if token else ()
 
+    def measure_delay(self) -> asyncio.Task[None]:
+        """Calls `Status` in the background, unless it already does."""
+        if not self._measurement or self._measurement.done():
+            self._measurement = asyncio.create_task(self._measure_delay())
+        return self._measurement
+
+    async def _measure_delay(self) -> None:
+        try:
+            await self.connection().read_status(SILENCE_SECONDS_MAX, is_background=True)
+        except AttemptError:  # The other calls notice a dead node.
+            await _clock.sleep(PROBE_SECONDS)
+
+    def has_answered_late(self) -> bool:
+        """Returns whether it has turned out to be only congested since it last failed."""
+        sample = self.delay.sample()
+        return sample is not None and sample.is_congested and sample.ended > self.failed_at
+
     def retire_if_silent(self, connection: Connection, since: float, is_urgent: bool) -> None:
         """A NAT may have forgotten the connection, and a new one would work.
 
@@ -243,8 +253,21 @@ class Node:
         """
         if connection.is_retired or not connection.is_silent(since):
             return
-        is_paused = _clock.monotonic() < self._reconnect_pause.ends_at
-        if is_urgent or not (is_paused or connection.may_be_in_handshake()):
+        now = _clock.monotonic()
+        if not is_urgent and (
+            now < self._reconnect_pause.ends_at or connection.may_be_in_handshake()
+        ):
+            return
+        if not (grace := self._slow_timeout()):
+            self._retire_silent(connection, since)
+        elif now >= self._grace_ends_at:
+            # In a congested cluster, the silence is more likely a queue. An answer will show that.
+            self.measure_delay()
+            asyncio.get_running_loop().call_later(grace, self._retire_silent, connection, since)
+            self._grace_ends_at = now + grace
+
+    def _retire_silent(self, connection: Connection, since: float) -> None:
+        if not connection.is_retired and connection.is_silent(since):
             connection.retire()
             self._reconnect_pause.begin()
 

@@ -6,14 +6,12 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from . import _clock
+from ._budget import Budget
 from ._call import Calls
-from ._call_limit import Budget
 from ._operation import Services
 from ._promise import Promise
 from .v1 import issuer_pb2 as pb
 
-# Has all slots. A node counts a List against its rate limit by the size that it asks for.
-_PAGE_SIZE = 256
 # For each client. It leaves most of a node's 1,000 watches to callers that cannot poll instead.
 _WATCHES_MAX = 100
 
@@ -24,9 +22,14 @@ class Listing(NamedTuple):
 
 
 async def list_grants(
-    calls: Calls, prefix: str, page_budget: Callable[[], Budget], after_token: int = 0
+    calls: Calls,
+    prefix: str,
+    page_size: int,
+    page_budget: Callable[[], Budget],
+    after_token: int = 0,
 ) -> Listing:
-    request = pb.ListRequest(prefix=prefix, page_size=_PAGE_SIZE, after_token=after_token)
+    """A node counts a List against its limits by the `page_size` that it asks for."""
+    request = pb.ListRequest(prefix=prefix, page_size=page_size, after_token=after_token)
     pages: list[pb.ListResponse] = []
     while not pages or request.page_token:
         page, _ = await calls.call(lambda: request, page_budget())

@@ -5,8 +5,8 @@ import math
 from collections import defaultdict
 
 from . import _clock
+from ._budget import Budget
 from ._call import ATTEMPT_SECONDS, Calls
-from ._call_limit import Budget
 from ._errors import CallFailedError
 from ._lease import Grant
 from ._loss import Loss, RenewalFailure
@@ -128,7 +128,8 @@ class Renewer:
             return error.retryable or len(batch) == 1 or error.code is not Code.PERMISSION_DENIED
 
         try:
-            response, sent = await self._calls.call_now(
+            response, sent = await self._calls.call_in_lane(
+                None,
                 request,
                 Budget(math.inf),
                 attempt_timeout=min(ATTEMPT_SECONDS, batch[0].ttl / 6),

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 from . import _clock
 from ._acquisition import Acquisition
-from ._call_limit import Budget
+from ._budget import Budget
 from ._errors import TicketRefusedError, temporary_failure
 from ._hold import Hold
 from ._holding import Holding, Terms

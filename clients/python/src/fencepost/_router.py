@@ -128,7 +128,8 @@ class Router:
         else:
             # A follower could only forward the call. But a leader that completes nothing may have
             # been replaced, and a refusal does not name the new one.
-            stays = node in leaders and (not is_urgent or node.connections[-1].is_completing())
+            is_completing = node.connections[-1].progress.is_completing()
+            stays = node in leaders and (not is_urgent or is_completing)
         if stays:
             return backoff.stay(node, error, len(nodes))
         untried = [each for each in leaders if each is not node and each not in backoff.tried]
@@ -153,7 +154,8 @@ class Router:
         leaders = [n for n in self.all if address in (n.endpoint, n.address)]
         if leaders and answered not in leaders:
             leader = min(leaders, key=lambda node: node.failed_at)
-            if leader.failed_at < _clock.monotonic() - _AVOID_SECONDS:
+            # Calls through its followers would make a slow leader slower.
+            if leader.failed_at < _clock.monotonic() - _AVOID_SECONDS or leader.has_answered_late():
                 self._preferred = leader
         # Behind a proxy or a translated port, no address matches.
         if header.node_id and header.node_id == header.leader.node_id:
@@ -169,7 +171,7 @@ class Router:
         self.refresh()
 
     def new_node(self, endpoint: str, address: str) -> Node:
-        node = Node(endpoint, address, self.credentials, self._connect)
+        node = Node(endpoint, address, self.credentials, self._connect, self._slow_timeout)
         self._unclosed = [each for each in self._unclosed if not each.has_ended()] + [node]
         return node
 
@@ -215,6 +217,9 @@ class Router:
         self._refresh_until = _clock.monotonic() + _REFRESH_SECONDS
         if self._timer is None:
             self._tick()
+
+    def _slow_timeout(self) -> float:
+        return max((node.delay.timeout() for node in self.all), default=0)
 
     def _tick(self) -> None:
         self._timer = None

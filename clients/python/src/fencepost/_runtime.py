@@ -250,6 +250,7 @@ class _Worker:
         for operation in started:
             operation.stop(ClientClosedError(CLOSED))
         await asyncio.gather(*started.values(), return_exceptions=True)
+        self.services.calls.window.open()
         await self.services.cleanup.drain(self.closing.get())
         self.services.cleanup.give_up_all(CLOSED)
         others = asyncio.all_tasks() - {asyncio.current_task()}

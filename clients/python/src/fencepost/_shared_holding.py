@@ -14,8 +14,8 @@ from contextlib import contextmanager
 from functools import partial
 
 from ._acquisition import Acquisition
+from ._budget import Budget
 from ._call import ATTEMPT_SECONDS, Calls
-from ._call_limit import Budget
 from ._earlier_grants import EarlierGrants
 from ._errors import CallFailedError, LeaseLostError, NotAcquiredError
 from ._holding import DEADLOCK_SECONDS, Holding, Terms, deadlocked
@@ -26,10 +26,13 @@ from ._prefix import Listing, list_grants
 from ._promise import Promise
 from ._renewal import apply_outcomes, renew_request
 from ._shared_names import SharedNames
+from ._window import Lane
 from .v1.issuer_pb2 import InspectRequest
 
 # How many slots a caller tries before it waits for one.
 _TRIES = 4
+# Has all slots.
+_PAGE_SIZE = 256
 
 
 class _SideHolding(Holding):
@@ -81,7 +84,9 @@ class _SideHolding(Holding):
             raise self._busy(services, earlier)
         if earlier.relies_on_read:  # Only a renewal shows that the grant was not revoked.
             request, timeout = renew_request([grant]), min(ATTEMPT_SECONDS, grant.ttl / 6)
-            reply = await calls.call_now(lambda: request, budget(), attempt_timeout=timeout)
+            reply = await calls.call_in_lane(
+                Lane.IMMEDIATE, lambda: request, budget(), attempt_timeout=timeout
+            )
             apply_outcomes([grant], reply.response, reply.sent)
 
     def _busy(self, services: Services, earlier: EarlierGrants) -> NotAcquiredError:
@@ -112,7 +117,9 @@ class _SideHolding(Holding):
         self, calls: Calls, budget: Callable[[], Budget], after_token: int = 0
     ) -> Listing:
         with self._naming_the_rule("read"):
-            grants, header = await list_grants(calls, self._lock.slot_prefix, budget, after_token)
+            grants, header = await list_grants(
+                calls, self._lock.slot_prefix, _PAGE_SIZE, budget, after_token
+            )
         slots = set(self._lock.slots)
         return Listing([grant for grant in grants if grant.resource in slots], header)
 

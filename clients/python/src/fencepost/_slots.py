@@ -31,6 +31,8 @@ from .v1.issuer_pb2 import InspectRequest, ResponseHeader
 _SLOTS_MAX = 64
 _NAME_CHARS_MAX = _validate.RESOURCE_CHARS_MAX - len("/slots/queue")
 _QUEUE_TTL = 5
+# Has room for all slots and the queue lock.
+_PAGE_SIZE = 100
 # How many races a caller may lose before it queues, where it cannot starve.
 _ARRIVAL_TRIES = 4
 # With more callers of one client for each slot, nearly all would lose the next race too.
@@ -119,7 +121,9 @@ class _SlotSearch(Holding):
             if spare and others_wait:
                 spare, _ = await self._spare(calls, await self._count_ahead(calls))
             if spare:
-                await self._try_slots([secrets.choice(spare) if lost else spare[0]], services)
+                # The longer a call takes, the more callers race for the lowest slot.
+                is_race = lost or calls.window.has_queue()
+                await self._try_slots([secrets.choice(spare) if is_race else spare[0]], services)
             is_burst = len(services.searching.of(self._name)) > _BURST_PER_SLOT * len(self._slots)
             if self._grants or not spare or is_burst:
                 return
@@ -154,6 +158,7 @@ class _SlotSearch(Holding):
             await asyncio.wait([turn], timeout=pause)
             if turn.done():
                 return
+            self._has_begun = False  # Otherwise, polls could starve new holds.
             if (ahead := own.index(self)) < len(self._slots):
                 ahead = await self._count_ahead(services.calls)
             spare, _ = await self._spare(services.calls, ahead)
@@ -215,7 +220,7 @@ class _SlotSearch(Holding):
     async def _list(self, calls: Calls) -> set[str]:
         """Returns the held resources below the prefix."""
         grants, self._listed = await list_grants(
-            calls, self._prefix, lambda: self._read_budget(calls)
+            calls, self._prefix, _PAGE_SIZE, lambda: self._read_budget(calls)
         )
         held = {grant.resource for grant in grants}
         if not self._warned and (beyond := held.intersection(self._beyond)):

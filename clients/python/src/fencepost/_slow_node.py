@@ -1,4 +1,4 @@
-"""Keeps a client from adding to the load of a slow node: with timeouts, retries and connections.
+"""Keeps a client from adding to the load of a slow node: with retries and connections.
 
 These limits apply only to new work. Urgent calls are renewals, claims, cleanup, and the retries of
 a waiter that may have a position in the queue. They must leave a dead node quickly.
@@ -8,12 +8,7 @@ import math
 import random
 
 from . import _clock
-from ._call_limit import Budget, Permit
-
-_DURATION_MEMORY_SECONDS = 10.0
-_UNFINISHED_SECONDS_MIN = 1.0
-_TIMEOUT_FACTOR = 4
-_TIMEOUT_SECONDS_MAX = 5.0
+from ._budget import Budget
 
 _RECONNECT_PAUSE_FIRST = 1.0
 _RECONNECT_PAUSE_MAX = 16.0
@@ -27,24 +22,6 @@ _LAST_ATTEMPT_SECONDS = 1.0
 
 # Leaves the sequence of the application's `random` unchanged.
 uniform = random.SystemRandom().uniform
-
-
-class AdaptiveTimeout:
-    """Derives a timeout from the latest attempt of new work without a wait at one node."""
-
-    def __init__(self) -> None:
-        self._duration = 0.0
-        self._recorded_at = -math.inf
-
-    def record(self, began: float, *, is_completed: bool) -> None:
-        """Records an attempt that the node has completed, or was too busy for."""
-        self._recorded_at = now = _clock.monotonic()
-        self._duration = now - began if is_completed else max(now - began, _UNFINISHED_SECONDS_MIN)
-
-    def seconds(self, now: float) -> float:
-        if now > self._recorded_at + _DURATION_MEMORY_SECONDS:
-            return 0
-        return min(_TIMEOUT_FACTOR * self._duration, _TIMEOUT_SECONDS_MAX)
 
 
 class ReconnectPause:
@@ -73,7 +50,7 @@ class RetryBudget:
     def add(self) -> None:
         self._retries += 1  # `_try_take` applies the maximum.
 
-    async def take(self, budget: Budget, last_sent: float, permit: Permit | None) -> bool:
+    async def take(self, budget: Budget, last_sent: float) -> bool:
         """Waits until a call may retry. Returns False if its time has run out.
 
         A call gets one attempt in its last second even if the budget stays empty.
@@ -81,10 +58,8 @@ class RetryBudget:
         last_second = budget.deadline - _LAST_ATTEMPT_SECONDS
         until = last_second if last_sent < last_second else budget.deadline
         while not self._try_take() and (rest := until - _clock.monotonic()) > 0:
-            if permit:
-                permit.leave()
             await _clock.sleep(min(_RETRY_PAUSE_MIN * uniform(1, 2), rest))
-        return budget.remaining() > 0 and (not permit or await permit.enter(is_retry=True))
+        return budget.remaining() > 0
 
     def _try_take(self) -> bool:
         now = _clock.monotonic()
