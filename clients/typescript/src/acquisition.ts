@@ -9,7 +9,7 @@ import { Grant, type GrantKey } from "./lease.js";
 import { randomId } from "./random.js";
 import { isRetryable, RequestEndedError, StatusError } from "./status.js";
 import { checkIssuer, refusalOf, type Ticket } from "./ticket.js";
-import type { Transport } from "./transport.js";
+import type { Lane, Transport } from "./transport.js";
 import { DAY_MS } from "./validate.js";
 
 /** A grant from the queue lasts 2 s until its first renewal, which must be enough to try several nodes. */
@@ -23,6 +23,8 @@ export interface LockRequest {
   /** `Infinity` also outlasts outages. */
   waitMs: number;
   timeoutMs: number;
+  /** Returns the lane of the hold's next call. */
+  nextLane: () => Lane;
   /** Learns of each attempt that has failed and may be retried. */
   onFailure?: (error: StatusError) => void;
 }
@@ -35,8 +37,9 @@ export class Acquisition {
   readonly lifeMs: number;
   readonly #names: { resource: string; holder: string };
   readonly #ttlMs: number;
-  readonly #waitEnd: number;
+  #waitEnd: number;
   readonly #timeoutMs: number;
+  readonly #nextLane: LockRequest["nextLane"];
   readonly #onFailure: LockRequest["onFailure"];
   /** The requests that may be queued or granted. */
   readonly #unresolved = new Set<RequestKey>();
@@ -46,11 +49,12 @@ export class Acquisition {
 
   constructor(
     private readonly transport: Transport,
-    { resource, holder, ttlMs, waitMs, timeoutMs, onFailure }: LockRequest,
+    { resource, holder, ttlMs, waitMs, timeoutMs, nextLane, onFailure }: LockRequest,
   ) {
     this.#names = { resource, holder };
     this.#ttlMs = ttlMs;
     this.#timeoutMs = timeoutMs;
+    this.#nextLane = nextLane;
     this.#onFailure = onFailure;
     this.lifeMs = ttlMs + Math.min(waitMs, DAY_MS);
     this.#waitEnd = nowMs() + waitMs;
@@ -129,7 +133,16 @@ export class Acquisition {
       return { ttlMs: BigInt(this.#ttlMs), waitMs: BigInt(waitMs), ...key };
     };
     const onUnknownEffect = () => this.#unresolved.add(key!);
-    const limits = { signal, waitMs, timeoutMs: this.#timeoutMs, onFailure: this.#onFailure, onUnknownEffect };
+    const limits = {
+      signal,
+      waitMs,
+      timeoutMs: this.#timeoutMs,
+      lane: this.#nextLane(),
+      isCandidate: this.#waitEnd === Infinity,
+      onPostponed: (ms: number) => (this.#waitEnd += ms),
+      onFailure: this.#onFailure,
+      onUnknownEffect,
+    };
 
     this.#wasDetached = false;
     let outcome: AcquireResponse["outcome"];
@@ -139,7 +152,8 @@ export class Acquisition {
       if (!(error instanceof StatusError && error.code === status.ABORTED) || signal.aborted) throw error;
       // TOO_OLD, so there is no grant. The header of this response has a current log position for the next request.
       this.#unresolved.delete(key!);
-      await this.transport.call(Issuer.method.inspect, () => ({ resource }), { signal, timeoutMs: this.#timeoutMs });
+      const limits = { signal, timeoutMs: this.#timeoutMs, lane: this.#nextLane() };
+      await this.transport.call(Issuer.method.inspect, () => ({ resource }), limits);
       return undefined;
     }
     if (outcome.case) this.#unresolved.delete(key!);
@@ -171,6 +185,7 @@ export class Acquisition {
       };
       const limits = {
         signal,
+        lane: "immediate" as const,
         attemptMs: CLAIM_ATTEMPT_MS,
         timeoutMs: this.#timeoutMs + this.#remainingWaitMs(),
         onFailure: this.#onFailure,

@@ -1,8 +1,8 @@
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { status } from "@grpc/grpc-js";
 
-import { CallLimit, type Suspend } from "./call-limit.js";
-import { abortable, after, nowMs, within } from "./clock.js";
+import { abortable, nowMs, within } from "./clock.js";
+import { CongestionControl } from "./congestion.js";
 import { KnownCluster } from "./discovery.js";
 import { CallFailedError } from "./errors.js";
 import type { EventQueue } from "./events.js";
@@ -10,21 +10,21 @@ import type { StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { Issuer, Tickets, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { Members } from "./members.js";
 import type { Node } from "./node.js";
-import { isCompletion } from "./progress.js";
-import { Retries, staysAtNode, type Attempt } from "./retries.js";
+import { Pacer } from "./pacer.js";
+import { isCompletion, Latency } from "./progress.js";
+import { Retries, staysAtNode, type Attempt, type RetryContext } from "./retries.js";
 import { RetryBudget } from "./retry-budget.js";
 import { Router } from "./router.js";
 import type { Settings } from "./settings.js";
 import { isOutage, isOverloaded, isRecall, isRetryable, StatusError } from "./status.js";
-import type { CallParameters, Method, Transport } from "./transport.js";
+import type { CallParameters, Lane, Method, Transport } from "./transport.js";
 import { warn } from "./warning.js";
+import type { Permit } from "./window.js";
 
 export const ATTEMPT_MS = 1000;
 const PROBE_MS = 500;
-/** In a larger burst, all attempts could time out while they wait for each other, and so could their retries. */
-const CONCURRENT_CALLS_MAX = 64;
-/** How many waiting attempts start in one turn of the event loop. Thousands would block it for seconds. */
-const STARTS_PER_TURN = 64;
+/** How long a candidate for leader stays in the window's queue while no attempt completes. */
+const CANDIDATE_QUEUE_MS = 1000;
 const WARNING_INTERVAL_MS = 60_000;
 /** Their callers also try again after a refusal, and another node may accept them. */
 const REPEATED_METHODS = [Issuer.method.renew.name, Issuer.method.watch.name];
@@ -38,9 +38,9 @@ export class Calls implements Transport {
   readonly #router: Router;
   #members?: Members;
   readonly #singleCalls: boolean;
-  readonly #ordinaryCalls = new CallLimit(CONCURRENT_CALLS_MAX);
-  readonly #waitingStarts = new CallLimit(STARTS_PER_TURN);
-  readonly #budget = new RetryBudget();
+  readonly #congestion = new CongestionControl();
+  readonly #reconnectingWaiters = new Pacer();
+  readonly #retryContext: RetryContext;
   #verifying?: Promise<true>;
   #lastFailure?: StatusError;
   #warnedAt = -Infinity;
@@ -57,6 +57,8 @@ export class Calls implements Transport {
     this.timeoutMs = settings.timeoutMs;
     this.#singleCalls = settings.singleCalls;
     this.#router = new Router(settings, (node, response) => this.#onStatus(node, response));
+    const { window } = this.#congestion;
+    this.#retryContext = { router: this.#router, budget: new RetryBudget(), window, latency: new Latency() };
     this.cluster = new KnownCluster(this.#router, settings.clusterId, () => {
       this.#members?.reset();
       onClusterReplaced();
@@ -68,78 +70,117 @@ export class Calls implements Transport {
     return isOutage(this.#lastFailure);
   }
 
-  call<I extends DescMessage, O extends DescMessage>(
+  get hasQueue(): boolean {
+    return this.#congestion.window.hasQueue;
+  }
+
+  openWindow(): void {
+    this.#congestion.window.open();
+  }
+
+  async call<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
     request: () => MessageInitShape<I>,
     parameters: CallParameters<MessageShape<O>> = {},
   ): Promise<MessageShape<O>> {
-    const queued = nowMs();
-    // The time behind other calls does not count while the cluster answers them.
-    const begun = () => Math.max(queued, this.answeredAt);
-    const retry = (suspend?: Suspend) => this.#retry(method, request, parameters, begun(), suspend);
-    // A waiter has 1.5 s to reach another node, and a renewal has the rest of its lease.
-    if (parameters.waitMs || method.name === Issuer.method.renew.name || parameters.isBackground) return retry();
-    const { signal, timeoutMs = this.timeoutMs } = parameters;
-    // The calls ahead may have more time than this one.
-    return this.#ordinaryCalls.run(retry, signal, () => begun() + timeoutMs - nowMs());
+    const { signal, timeoutMs = this.timeoutMs, attemptMs = ATTEMPT_MS, waitMs = 0, lane = "new" } = parameters;
+    const { isBackground, isHint } = parameters;
+    const isRenewal = method.name === Issuer.method.renew.name;
+    const call = { method: method.name, begun: nowMs(), timeoutMs, waitMs, isRenewal, isBackground, lane };
+    const retries = new Retries(this.#retryContext, call);
+    const { window, sampler } = this.#congestion;
+    if (!isBackground) sampler.ref();
+    try {
+      for (;;) {
+        signal?.throwIfAborted();
+        let attempt = retries.startAttempt(attemptMs);
+        let permit: Permit | undefined;
+        try {
+          if (this.cluster.needsVerification(method.name)) await this.#awaitVerification(retries, signal);
+          const { lane } = retries;
+          if (lane !== "bypass") {
+            permit = window.tryEnter(lane) ?? (await this.#awaitPermit(retries, lane, parameters));
+            if (!permit) break;
+            // The client may have met another cluster meanwhile.
+            if (this.cluster.needsVerification(method.name)) await this.#awaitVerification(retries, signal);
+          }
+          if (waitMs > 0 && lane === "immediate") await this.#reconnectingWaiters.wait();
+          signal?.throwIfAborted();
+          const node = retries.chooseNode();
+          if (this.cluster.mustSkip(node, method.name)) {
+            attempt = retries.startAttempt(attemptMs, node);
+            throw this.cluster.skip(node);
+          }
+          // If this throws, nothing was sent.
+          const message = request();
+          attempt = retries.startAttempt(attemptMs, node, permit);
+          return await this.#send(node, method, message, attempt, retries, parameters);
+        } catch (error) {
+          if (permit && !attempt.connection) window.leave(permit, "none");
+          if (isHint) throw error;
+          await this.#afterFailure(retries, attempt, error, parameters);
+        }
+      }
+      throw retries.timeoutError(window.failure ?? retries.lastError ?? this.#lastFailure ?? silence());
+    } finally {
+      retries.end();
+      if (!isBackground) sampler.unref();
+    }
   }
 
-  async #retry<I extends DescMessage, O extends DescMessage>(
-    method: Method<I, O>,
-    request: () => MessageInitShape<I>,
-    parameters: CallParameters<MessageShape<O>>,
-    begun: number,
-    suspend: Suspend | undefined,
-  ): Promise<MessageShape<O>> {
-    const { signal, timeoutMs = this.timeoutMs, attemptMs = ATTEMPT_MS, waitMs = 0 } = parameters;
-    const { isBackground, isRetry, isHint, onMessage } = parameters;
-    const isRenewal = method.name === Issuer.method.renew.name;
-    const call = { method: method.name, begun, timeoutMs, waitMs, isRenewal, isBackground, suspend };
-    const retries = new Retries(this.#router, this.#budget, call);
-    // The calls ahead have used up the time. An attempt without any would only need cleanup.
-    if (suspend && retries.remainingMs() <= 0) throw retries.timeoutError(this.#lastFailure ?? silence());
+  /** Only the wait ends with the call. In a shorter survey, a slow cluster would seem replaced. */
+  async #awaitVerification(retries: Retries, signal: AbortSignal | undefined): Promise<void> {
+    const verified = abortable(this.#verify(ATTEMPT_MS * retries.timeoutFactor), signal);
+    if (!(await within(retries.remainingMs(), verified, retries.call.isBackground)))
+      throw retries.lastError ?? silence();
+  }
 
+  /** Waits in the window's queue. Returns nothing if the time of the call ends first. */
+  async #awaitPermit(retries: Retries, lane: Lane, parameters: CallParameters): Promise<Permit | undefined> {
+    const { signal, isBackground, isCandidate, onFailure } = parameters;
+    const { window } = this.#congestion;
+    const onPostponed = (ms: number) => {
+      retries.postpone(ms);
+      parameters.onPostponed?.(ms);
+    };
     for (;;) {
-      signal?.throwIfAborted();
-      let attempt = retries.startAttempt(attemptMs);
-      try {
-        if (this.cluster.needsVerification(method.name)) {
-          // Only the wait ends with the call. In a shorter survey, a slow cluster would seem replaced.
-          const verified = abortable(this.#verify(ATTEMPT_MS * retries.timeoutFactor), signal);
-          if (!(await within(retries.remainingMs(), verified, isBackground))) throw retries.lastError ?? silence();
-        }
-        if (waitMs > 0) {
-          await this.#waitingStarts.acquire(signal);
-          after(0, () => this.#waitingStarts.release());
-        }
-        signal?.throwIfAborted();
-        const node = retries.chooseNode();
-        if (this.cluster.mustSkip(node, method.name)) {
-          attempt = retries.startAttempt(attemptMs, node);
-          throw this.cluster.skip(node);
-        }
-        // If this throws, nothing was sent.
-        const message = request();
-        attempt = retries.startAttempt(attemptMs, node);
-        const nodeChanges = this.#nodeChanges;
-        const response = await node.attempt(method, message, {
-          timeoutMs: Math.min(attempt.limitMs, retries.remainingMs()),
-          probeMs: waitMs > 0 ? PROBE_MS * retries.timeoutFactor : undefined,
-          signal,
-          isBackground,
-          isNewWork: retries.isNewWork,
-          // A stream that is full or stuck must not delay a retry. A recall shows that it works.
-          mayStream: !this.#singleCalls && !isRetry && !retries.lastError,
-          onMessage: onMessage && ((message) => onMessage(this.#accept(node, message, nodeChanges))),
-        });
-        this.#accept(node, response, nodeChanges);
-        if (isCompletion(method, response)) retries.onCompletion(attempt);
-        return response;
-      } catch (error) {
-        if (isHint) throw error;
-        await this.#afterFailure(retries, attempt, error, parameters);
+      const timeoutMs = Math.min(retries.remainingMs(), isCandidate ? CANDIDATE_QUEUE_MS : Infinity);
+      const permit = await window.enter(lane, timeoutMs, { signal, isBackground, onPostponed });
+      if (retries.remainingMs() <= 0) {
+        // An attempt without any time would only need cleanup.
+        if (permit) window.leave(permit, "none");
+        return undefined;
       }
+      if (permit) return permit;
+      if (isCandidate) onFailure?.(this.#explain(window.failure ?? silence()));
     }
+  }
+
+  async #send<I extends DescMessage, O extends DescMessage>(
+    node: Node,
+    method: Method<I, O>,
+    message: MessageInitShape<I>,
+    attempt: Attempt,
+    retries: Retries,
+    { signal, waitMs = 0, isBackground, isRetry, onMessage }: CallParameters<MessageShape<O>>,
+  ): Promise<MessageShape<O>> {
+    const nodeChanges = this.#nodeChanges;
+    const remainingMs = retries.remainingMs();
+    const response = await node.attempt(method, message, {
+      timeoutMs: Math.min(attempt.timeoutMs, remainingMs),
+      limitMs: Math.min(attempt.limitMs, remainingMs),
+      probeMs: waitMs > 0 ? PROBE_MS * retries.timeoutFactor : undefined,
+      observer: this.#congestion.observe(attempt, waitMs > 0, signal),
+      signal,
+      isBackground,
+      isNewWork: retries.isNewWork,
+      // A stream that is full or stuck must not delay a retry. A recall shows that it works.
+      mayStream: !this.#singleCalls && !isRetry && !retries.lastError,
+      onMessage: onMessage && ((message) => onMessage(this.#accept(node, message, nodeChanges))),
+    });
+    this.#accept(node, response, nodeChanges);
+    if (isCompletion(method, response)) retries.onCompletion(attempt);
+    return response;
   }
 
   /** Reports a failed attempt. Returns when the next one is due, or throws the error that ends the call. */
@@ -168,7 +209,7 @@ export class Calls implements Transport {
     this.#lastFailure = error;
     const mayHaveMoved = !isExcused && !isOverloaded(error);
     if (mayHaveMoved && !isBackground) this.#members?.onFailure();
-    onFailure?.(new StatusError(this.#router.explain(error), error.code, error.info));
+    onFailure?.(this.#explain(error));
     if (retries.waitsInOutage()) this.warn(error, onMessage && "a change of holder");
     const elapsedMs = nowMs() - begun;
     await retries.pause(attempt, error, signal);
@@ -180,6 +221,10 @@ export class Calls implements Transport {
     this.#members = undefined;
     this.cluster.close();
     this.#router.close();
+  }
+
+  #explain(error: StatusError): StatusError {
+    return new StatusError(this.#router.explain(error), error.code, error.info);
   }
 
   /** After its final refusal, a node keeps the calls. The client only checks whether its credentials have changed. */

@@ -10,13 +10,13 @@ import type { CallParameters, Transport } from "./transport.js";
 import { TTL_MS_MIN } from "./validate.js";
 import { beforeExit, warn } from "./warning.js";
 
-const CONCURRENT_CALLS_MAX = 64;
 /** About 10 MB. */
 const FAILED_MAX = 10_000;
 /** How long one request is retried before the next has its turn, unless the client's timeout is longer. */
 const TURN_MS = 5000;
 const REVIEW_INTERVAL_MS = 1000;
 const CLOSE_MS_MIN = 2000;
+const HELD_BACK = new Error("the request was not sent");
 
 /** Identifies an Acquire in Withdraw. */
 export interface RequestKey {
@@ -53,7 +53,6 @@ export class Cleanup {
   readonly #ready = new Set<CleanupJob>();
   readonly #parked = new Set<CleanupJob>();
   readonly #closed = new AbortController();
-  #running = 0;
   #retrying?: CleanupJob;
   #unansweredAt = -Infinity;
   #cause = "";
@@ -96,10 +95,13 @@ export class Cleanup {
     this.#closed.abort(new ClientClosedError());
   }
 
+  get #isOutage(): boolean {
+    return this.#retrying !== undefined && this.transport.answeredAt < this.#unansweredAt;
+  }
+
   #dispatch(): void {
-    const isOutage = this.#retrying && this.transport.answeredAt < this.#unansweredAt;
+    const isOutage = this.#isOutage;
     for (const job of this.#ready) {
-      if (!isOutage && this.#running >= CONCURRENT_CALLS_MAX) break;
       this.#ready.delete(job);
       if (isOutage) this.#park(job);
       else void this.#run(job);
@@ -111,16 +113,14 @@ export class Cleanup {
   }
 
   async #run(job: CleanupJob): Promise<void> {
-    this.#running += 1;
     try {
       this.#finish(job, await this.#send(job));
       for (const parked of this.#parked) this.#ready.add(parked);
       this.#parked.clear();
     } catch (error) {
-      if (isRetryable(error)) this.#park(job);
+      if (error === HELD_BACK || isRetryable(error)) this.#park(job);
       else this.#giveUp(job, (error as Error).message);
     }
-    this.#running -= 1;
     if (this.#retrying === job) this.#retrying = undefined;
     this.#dispatch();
   }
@@ -132,6 +132,7 @@ export class Cleanup {
       signal: this.#closed.signal,
       timeoutMs: Math.max(TURN_MS, this.transport.timeoutMs),
       attemptMs: job.attemptMs,
+      lane: this.#retrying === job ? "immediate" : "cleanup",
       isBackground: true,
       isRetry: job.hasFailed,
       onFailure: (error) => {
@@ -148,22 +149,33 @@ export class Cleanup {
       },
     };
     if ("requestId" in job.key) {
-      const token = await this.#withdraw(job.key, parameters);
+      const token = await this.#withdraw(job, job.key, parameters);
       if (!token) return undefined;
       job.key = { resource: job.key.resource, holder: job.key.holder, token };
     }
     const { key } = job;
-    const lastRenewal = () => ({ items: [{ ...key, ttlMs: BigInt(Math.max(TTL_MS_MIN, restMs())) }] });
+    const request = () => this.#unlessHeldBack(job, key);
+    const lastRenewal = () => ({ items: [{ ...request(), ttlMs: BigInt(Math.max(TTL_MS_MIN, restMs())) }] });
     const outcome = keepsLock
       ? (await this.transport.call(Issuer.method.renew, lastRenewal, parameters)).outcomes[0]?.outcome
-      : (await this.transport.call(Issuer.method.release, () => key, parameters)).outcome;
+      : (await this.transport.call(Issuer.method.release, request, parameters)).outcome;
     return outcome?.case === "ended" ? outcome.value.how : undefined;
   }
 
+  /**
+   * Returns the key for an attempt. Throws if an outage has begun, or the job was given up, while it waited for the window:
+   * its attempts, a few at a time, would keep the process alive.
+   */
+  #unlessHeldBack<Key>(job: CleanupJob, key: Key): Key {
+    if ((this.#isOutage && this.#retrying !== job) || !this.#jobs.has(job)) throw HELD_BACK;
+    return key;
+  }
+
   /** Returns the token if the request was granted. */
-  async #withdraw(key: RequestKey, parameters: CallParameters<unknown>): Promise<bigint | undefined> {
+  async #withdraw(job: CleanupJob, key: RequestKey, parameters: CallParameters<unknown>): Promise<bigint | undefined> {
     try {
-      const { outcome } = await this.transport.call(Issuer.method.withdraw, () => key, parameters);
+      const request = () => this.#unlessHeldBack(job, key);
+      const { outcome } = await this.transport.call(Issuer.method.withdraw, request, parameters);
       return outcome.case === "granted" ? outcome.value.token?.value : undefined;
     } catch (error) {
       // TOO_OLD. The cluster remembers a request while its grant lives.

@@ -407,6 +407,7 @@ export class Client {
       renewer.endAll(CLOSED);
       await Promise.allSettled(this.#calls);
       for (const hold of unreleased) void hold.releaseAll();
+      transport.openWindow?.();
       await cleanup.close();
       transport.close();
       await events?.close();

@@ -6,7 +6,7 @@ import type { DescMessage, DescMethod, MessageInitShape, MessageShape } from "@b
 import { Client, connectivityState, status } from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, ClientUnaryCall, ServiceError } from "@grpc/grpc-js";
 
-import { after, afterReading, nowMs, onAbort } from "./clock.js";
+import { after, afterReading, measureStalls, nowMs, onAbort } from "./clock.js";
 import { sharedByCopies } from "./copies.js";
 import { CallFailedError } from "./errors.js";
 import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
@@ -15,6 +15,7 @@ import { CallMetadata, leaveBaggageBehind } from "./metadata.js";
 import type { Operation } from "./pipeline.js";
 import { Pipelines, type StreamPause } from "./pipelines.js";
 import { isCompletion, Progress } from "./progress.js";
+import type { QueueingDelay } from "./queueing-delay.js";
 import type { ReconnectPause } from "./reconnect-pause.js";
 import { isNodeAtLimit, isRecall, isRetryable, isTimeout, StatusError } from "./status.js";
 import type { CallParameters, Method } from "./transport.js";
@@ -23,12 +24,33 @@ import type { CallParameters, Method } from "./transport.js";
 const CONNECT_MS = 5000;
 /** Fake clocks that advance by themselves do so every 20 ms. */
 const FAKE_TICK_MS = 500;
+/** How long a change of the answering node indicates a load balancer. */
+const BALANCED_MS = 60_000;
 const STREAMED_METHODS = [Issuer.method.acquire.localName, Issuer.method.release.localName];
 const NEW_SOCKETS = "net.client.socket";
 const trackedSockets = sharedByCopies("connection.trackedSockets", new WeakSet<Socket>());
 
+/** Learns of one request. At `onEnd`, even a retired connection can still take a call. */
+export interface AttemptObserver {
+  onSent(connection: Connection): void;
+  onEnd(connection: Connection, error?: Error): void;
+}
+
+/** What the connections to one node share. */
+export interface NodeState {
+  streamPause: StreamPause;
+  reconnectPause: ReconnectPause;
+  delay: QueueingDelay;
+  /** Returns the longest timeout that a congested node of the cluster needs, or 0. */
+  congestedTimeoutMs: () => number;
+}
+
 export interface SendOptions<Response> extends Pick<CallParameters<Response>, "signal" | "isBackground" | "onMessage"> {
+  /** How long the node may be silent. */
   timeoutMs: number;
+  /** Up to this time, the node's progress extends the attempt. The node gets it as the deadline. */
+  limitMs?: number;
+  observer?: AttemptObserver;
   /** Lets an Acquire or a Release use a `Pipeline`. */
   mayStream?: boolean;
   /** Set if no lease or position in a queue depends on the call. Its timeouts replace the connection less often. */
@@ -44,8 +66,6 @@ export interface SendOptions<Response> extends Pick<CallParameters<Response>, "s
 export class Connection {
   isRetired = false;
   isClosed = false;
-  /** Whether different nodes have answered, as behind a load balancer. */
-  isBalanced = false;
   readonly progress = new Progress();
   readonly #client: Client;
   readonly #pipelines: Pipelines;
@@ -53,9 +73,14 @@ export class Connection {
   readonly #calls = new Set<(error: Error) => void>();
   readonly #endHandshake: (abandon: boolean) => void;
   #wasReady = false;
+  /** Whether it was ready, and no longer is. grpc-js would connect again for a new call. */
+  #hasEnded = false;
   #hadForegroundCall = false;
-  /** The first node that has answered. */
+  /** The last node that has answered. */
   #nodeId?: bigint;
+  #nodeChangedAt = -Infinity;
+  /** Whether it has a last chance to receive something before it is replaced. */
+  #isSuspected = false;
   /** Counts the signs of life from the node. */
   #received = 0;
   /** The time of the last one, by `nowMs`. */
@@ -67,12 +92,11 @@ export class Connection {
     security: ChannelCredentials,
     options: ChannelOptions,
     private readonly accessToken: string | undefined,
-    streamPause: StreamPause,
-    private readonly reconnectPause: ReconnectPause,
+    private readonly node: NodeState,
   ) {
     const target = `${address.startsWith("[") ? "ipv6" : "ipv4"}:${address}`;
     this.#client = new Client(target, security, { ...options, interceptors: [leaveBaggageBehind] });
-    this.#pipelines = new Pipelines(label, streamPause, () => {
+    this.#pipelines = new Pipelines(label, node.streamPause, () => {
       const { path, encode, decode } = this.#codec(Issuer.method.pipeline);
       return this.#client.makeBidiStreamRequest(path, encode, decode, new CallMetadata(accessToken));
     });
@@ -85,13 +109,28 @@ export class Connection {
     this.#followState();
   }
 
+  /** Whether it has finished its handshake, and can still take a call. */
+  get isOpen(): boolean {
+    return this.#wasReady && !this.isClosed && !this.#hasEnded;
+  }
+
+  /** Whether different nodes have lately answered, as behind a load balancer. */
+  get isBalanced(): boolean {
+    return nowMs() - this.#nodeChangedAt < BALANCED_MS;
+  }
+
+  get delay(): QueueingDelay {
+    return this.node.delay;
+  }
+
   /** Sends a request once. `whileOpen` gets the function that fails the call, and returns one to run at its end. */
   send<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
     request: MessageInitShape<I>,
-    { timeoutMs, signal, isBackground, onMessage, mayStream, isNewWork = false }: SendOptions<MessageShape<O>>,
+    options: SendOptions<MessageShape<O>>,
     whileOpen?: (fail: (error: Error) => void) => () => void,
   ): Promise<MessageShape<O>> {
+    const { timeoutMs, signal, isBackground, onMessage, observer, mayStream, isNewWork = false } = options;
     const started = nowMs();
     const waits = whileOpen !== undefined;
     const isProbe = method.name === Cluster.method.status.name;
@@ -104,6 +143,7 @@ export class Connection {
         if (isTimeout(error)) this.#pipelines.retireIfStuckSince(started, waits || isProbe);
         else if (isRetryable(error) && !isNodeAtLimit(error) && !isRecall(error)) this.#pipelines.retire();
         for (const stop of stops) stop?.();
+        observer?.onEnd(this, error);
         if (this.isRetired) this.retire();
       };
       const fail = (error: Error) => {
@@ -112,8 +152,11 @@ export class Connection {
         finish(error);
       };
       const onResponse = (response: unknown) => {
-        if (isCompletion(method, response)) this.progress.record(started, waits);
-        this.#recordResponder(response);
+        const { header } = response as { header?: ResponseHeader };
+        if (isCompletion(method, response)) this.progress.record(started, waits, !isNewWork);
+        if (endSample) this.delay.recordStatus(started, endSample(), isFromLeader(header));
+        else if (!isProbe) this.delay.recordCall(started);
+        this.#recordResponder(header);
         resolve(response as MessageShape<O>);
         finish();
       };
@@ -125,7 +168,7 @@ export class Connection {
         finish(failure);
       };
 
-      const wholeMs = Math.max(1, Math.ceil(timeoutMs));
+      const wholeMs = Math.max(1, Math.ceil(Math.max(timeoutMs, options.limitMs ?? 0)));
       const sendSingly = () => {
         const { path, encode, decode } = this.#codec(method);
         const metadata = new CallMetadata(this.accessToken, onMessage ? undefined : wholeMs);
@@ -167,18 +210,22 @@ export class Connection {
       const timeOut = () => {
         if (this.#wasReady) {
           // A NAT may have forgotten the connection.
-          if (this.#received === received) this.isRetired ||= this.reconnectPause.tryReplace(isNewWork);
+          if (this.#received === received) this.#suspect(isNewWork);
         } else if (isBackground && !(isNewWork && this.#hadForegroundCall)) {
           // A handshake keeps the process alive, which cleanup must not do. A Status leaves that of other calls alone.
           this.isRetired = true;
         }
-        const message = `${this.label}: DEADLINE_EXCEEDED: no response within ${Math.round(timeoutMs)} ms`;
+        const message = `${this.label}: DEADLINE_EXCEEDED: no response within ${Math.round(nowMs() - started)} ms`;
         fail(new StatusError(message, status.DEADLINE_EXCEEDED));
       };
       this.#calls.add(fail);
+      observer?.onSent(this);
+      // The time of a handshake is no queueing delay.
+      const endSample = isProbe && this.#wasReady ? measureStalls() : undefined;
       const stops = [
         leaveStream,
-        afterReading(timeoutMs, timeOut),
+        endSample,
+        this.#startTimer(started, options, isProbe, timeOut),
         whileOpen?.(fail),
         onAbort(signal, () => fail(signal?.reason as Error)),
       ];
@@ -202,7 +249,8 @@ export class Connection {
   /** A handshake in progress continues, because the node may only be slow. */
   retireIfSilentSince(sinceMs: number, isNewWork: boolean): void {
     const isSilent = this.#wasReady && !this.isRetired && this.#receivedAt < sinceMs;
-    if (isSilent && this.reconnectPause.tryReplace(isNewWork)) this.retire();
+    if (isSilent) this.#suspect(isNewWork);
+    if (isSilent && this.isRetired) this.retire();
   }
 
   /** Also fails the open calls, which grpc-js would leave running. */
@@ -211,10 +259,56 @@ export class Connection {
     this.retire();
   }
 
-  #recordResponder(response: unknown): void {
-    const nodeId = (response as { header?: ResponseHeader }).header?.nodeId;
-    this.#nodeId ??= nodeId;
-    if (nodeId !== this.#nodeId) this.isBalanced = true;
+  /** Calls `timeOut` unless the request seems only queued. A copy would join the same queue. */
+  #startTimer(started: number, options: SendOptions<never>, isProbe: boolean, timeOut: () => void): () => void {
+    const { timeoutMs, limitMs = timeoutMs, isNewWork = false } = options;
+    let due = started + timeoutMs;
+    const review = () => {
+      // A timer can be slightly early.
+      const now = Math.max(nowMs(), due);
+      const expiry = isProbe ? this.#probeExpiry(started) : this.#expiry(started, timeoutMs, !isNewWork);
+      due = Math.min(expiry, started + limitMs, now + timeoutMs / 2);
+      if (due > now && limitMs > timeoutMs) cancel = afterReading(due - now, review);
+      else timeOut();
+    };
+    let cancel = afterReading(timeoutMs, review);
+    return () => cancel();
+  }
+
+  /**
+   * Behind a load balancer, the node of an overtaken attempt may be dead while others complete calls. A claim or a release
+   * cannot wait until the client has noticed a load balancer.
+   */
+  #expiry(started: number, timeoutMs: number, isUrgent: boolean): number {
+    const isStuck = (isUrgent || this.isBalanced) && this.progress.hasOvertaken(started, timeoutMs);
+    return isStuck ? started : this.progress.expiry(started, timeoutMs, isUrgent);
+  }
+
+  /** Behind a load balancer, other nodes complete calls while that of the waiter is frozen. */
+  #probeExpiry(started: number): number {
+    return this.progress.isRecent(started) && !this.isBalanced ? Infinity : started;
+  }
+
+  /** Gives up a silent connection. While a node is congested, it first gets more time, because handshakes add load. */
+  #suspect(isNewWork: boolean): void {
+    const graceMs = this.node.congestedTimeoutMs();
+    if (graceMs === 0) {
+      this.isRetired ||= this.node.reconnectPause.tryReplace(isNewWork);
+    } else if (!this.#isSuspected) {
+      this.#isSuspected = true;
+      const received = this.#received;
+      const decide = () => {
+        this.#isSuspected = false;
+        const isSilent = this.#received === received && !this.isRetired;
+        if (isSilent && this.node.reconnectPause.tryReplace(isNewWork)) this.retire();
+      };
+      after(graceMs, decide, true);
+    }
+  }
+
+  #recordResponder(header: ResponseHeader | undefined): void {
+    if (this.#nodeId !== undefined && header?.nodeId !== this.#nodeId) this.#nodeChangedAt = nowMs();
+    this.#nodeId = header?.nodeId;
   }
 
   #recordSignOfLife(): void {
@@ -247,11 +341,17 @@ export class Connection {
       this.#recordSignOfLife();
       this.#endHandshake(false);
     } else if (this.#wasReady) {
+      this.#hasEnded = true;
       return this.retire();
     }
     // grpc-js calls this in the middle of its update, where the channel must not be closed.
     channel.watchConnectivityState(state, Infinity, () => void Promise.resolve().then(() => this.#followState()));
   }
+}
+
+/** Also works behind a proxy, where the leader has another address than it advertises. */
+export function isFromLeader(header: ResponseHeader | undefined): boolean {
+  return Boolean(header?.nodeId) && header?.nodeId === header?.leader?.nodeId;
 }
 
 /**

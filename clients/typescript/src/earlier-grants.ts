@@ -89,6 +89,7 @@ export class EarlierGrants {
     for (let pauseMs = POLL_MS; this.#live.size > 0; pauseMs = Math.min(2 * pauseMs, WATCHED_POLL_MS)) {
       const jitter = 1 - Math.random() / 2;
       await watch.pause((watchWorks) => (watchWorks ? WATCHED_POLL_MS : pauseMs) * jitter, signal);
+      this.reader.startPoll();
       // Without a token, because a deposed leader could show an ended grant again and again.
       const listed = new Set((await this.steps.readOtherSide(signal, 0n)).grants.map(tokenOf));
       for (const token of this.#live.keys()) {

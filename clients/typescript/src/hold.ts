@@ -16,7 +16,7 @@ import type { PrefixWatch } from "./prefix-watch.js";
 import { renewNow, type Renewer } from "./renewer.js";
 import { isOutage, StatusError } from "./status.js";
 import { formatTicket, type Ticket } from "./ticket.js";
-import type { Transport } from "./transport.js";
+import type { Lane, Transport } from "./transport.js";
 import { checkOptions, checkSignal, TTL_MS_MIN, validDuration } from "./validate.js";
 import { warn } from "./warning.js";
 
@@ -64,6 +64,7 @@ export class Hold {
   /** The grants with which the work has started. */
   #working: Grant[] = [];
   readonly #countdowns: Countdown[] = [];
+  #lane: Lane = "new";
   #keepUntil = -Infinity;
   #cancelMaximum?: () => void;
   #released?: Promise<LeaseLostError | undefined>;
@@ -77,6 +78,18 @@ export class Hold {
     this.timeoutMs = times.timeoutMs ?? session.transport.timeoutMs;
     this.#begunAt = session.events ? nowMs() : 0;
     session.unreleased.add(this);
+  }
+
+  /** Returns the lane of the next call. Only the first joins the end of the window's queue. */
+  readonly nextLane = (): Lane => {
+    const lane = this.#lane;
+    this.#lane = "begun";
+    return lane;
+  };
+
+  /** Sends the next call to the end of the window's queue. Otherwise polls could starve new holds. */
+  startPoll(): void {
+    this.#lane = "new";
   }
 
   /** Returns a grant that is renewed until its release. Whether it succeeds or not, a release must follow. */
@@ -93,6 +106,7 @@ export class Hold {
       ttlMs,
       waitMs,
       timeoutMs,
+      nextLane: this.nextLane,
       onFailure: outages?.onFailure ?? onFailure,
     };
     const acquisition = new Acquisition(transport, request);
@@ -113,7 +127,8 @@ export class Hold {
   /** Like `acquire`, for the lock of a ticket and with its holder name. */
   resume(ticket: Ticket, signal: AbortSignal): Promise<Grant> {
     const { resource, holder } = ticket;
-    const request = { resource, holder, ttlMs: this.times.ttlMs, waitMs: 0, timeoutMs: this.timeoutMs };
+    const { timeoutMs, nextLane } = this;
+    const request = { resource, holder, ttlMs: this.times.ttlMs, waitMs: 0, timeoutMs, nextLane };
     const acquisition = new Acquisition(this.session.transport, request);
     return this.#obtain(resource, acquisition, () => acquisition.resume(ticket, signal));
   }

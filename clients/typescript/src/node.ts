@@ -5,16 +5,19 @@ import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/prot
 import { ChannelCredentials, status, type ChannelOptions } from "@grpc/grpc-js";
 
 import { abortable, nowMs, sleep } from "./clock.js";
-import { checkNextTick, Connection, isNextTickFake, type SendOptions } from "./connection.js";
+import { checkNextTick, Connection, isNextTickFake, type NodeState, type SendOptions } from "./connection.js";
 import type { Credentials } from "./credentials.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { StreamPause } from "./pipelines.js";
-import { AdaptiveTimeout } from "./progress.js";
+import { SLOW_TIMEOUT_MS_MAX, URGENT_TIMEOUT_MS_MAX } from "./progress.js";
+import { QueueingDelay } from "./queueing-delay.js";
 import { ReconnectPause } from "./reconnect-pause.js";
-import { isRetryable, isTimeout, OldCredentialsError, StatusError, withEffect } from "./status.js";
+import { isRetryable, OldCredentialsError, StatusError, withEffect } from "./status.js";
 import type { Method } from "./transport.js";
 
 const PROBE_PAUSE_MS = 500;
+/** With the pause before its probe, this leaves a waiter time to reconnect within 1.5 s. */
+const CONGESTED_PROBE_MS_MAX = 900;
 /** The least time between two connections that are retired because they lead to another cluster. */
 const FOREIGN_PAUSE_MS = 1000;
 const ACCESS_CODES = [status.UNAUTHENTICATED, status.PERMISSION_DENIED];
@@ -62,9 +65,8 @@ export class Node {
   closed = false;
   /** For messages. */
   readonly label: string;
-  readonly adaptiveTimeout = new AdaptiveTimeout();
-  readonly #streamPause = new StreamPause();
-  readonly #reconnectPause = new ReconnectPause();
+  readonly delay = new QueueingDelay();
+  readonly #state: NodeState;
   #foreignRetiredAt = -Infinity;
   /** The last is the newest. The others are retired, but may still have calls. */
   #connections: Connection[] = [];
@@ -76,7 +78,10 @@ export class Node {
     private credentials: Credentials,
     private readonly rereadToken?: () => Promise<void>,
     private readonly onStatus?: (node: Node, response: StatusResponse) => void,
+    congestedTimeoutMs = () => 0,
   ) {
+    const { delay } = this;
+    this.#state = { streamPause: new StreamPause(), reconnectPause: new ReconnectPause(), delay, congestedTimeoutMs };
     this.label = name === address ? name : `${name} at ${address}`;
   }
 
@@ -111,13 +116,15 @@ export class Node {
     this.#connections.at(-1)?.retire();
   }
 
-  /** Whether the node has just completed a call, after `sinceMs`. It may then be slow, but has not failed. */
-  makesProgress(sinceMs?: number): boolean {
-    return this.#connections.some(({ progress }) => progress.isRecent(sinceMs));
+  /** Whether any of its connections makes progress. It may then be slow, but has not failed. */
+  isAlive(sinceMs: number, isProbed: boolean): boolean {
+    return this.#connections.some(({ progress }) => progress.isAlive(sinceMs, isProbed));
   }
 
-  excusesTimeout(sinceMs: number, isProbed: boolean): boolean {
-    return this.#connections.some(({ progress }) => progress.excuses(sinceMs, isProbed));
+  /** Whether it has answered late since its last failure. It is then only slow. */
+  get isOnlyCongested(): boolean {
+    const { sample } = this.delay;
+    return sample !== undefined && sample.isCongested && sample.ended > this.failedAt;
   }
 
   retireIfSilentSince(sinceMs: number, isNewWork: boolean): void {
@@ -156,7 +163,7 @@ export class Node {
           checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
         })
       : ChannelCredentials.createInsecure();
-    return new Connection(this.label, address, security, options, accessToken, this.#streamPause, this.#reconnectPause);
+    return new Connection(this.label, address, security, options, accessToken, this.#state);
   }
 
   #closedError(wasSent: boolean): StatusError {
@@ -181,26 +188,32 @@ export class Node {
     };
   }
 
+  /**
+   * Returns the least that a probe should get at a congested node, and otherwise 0. A waiter has more time to leave a dead
+   * leader, because its successor must be elected first, and then keeps all positions longer.
+   */
+  #congestedProbeMs({ isBalanced }: Connection): number {
+    const isLeader = this.delay.sample?.isLeader && !isBalanced;
+    return Math.min(this.delay.timeoutMs, isLeader ? URGENT_TIMEOUT_MS_MAX : CONGESTED_PROBE_MS_MAX);
+  }
+
   /** A frozen node keeps its connections open, so only a second call distinguishes it from a long wait. */
-  async #runProbe({ connection, timeoutMs, waiters, stop: { signal } }: Probe): Promise<void> {
-    let wasSlow = false;
+  async #runProbe({ connection, timeoutMs: leastMs, waiters, stop: { signal } }: Probe): Promise<void> {
     while (!signal.aborted) {
-      let started = Infinity;
       try {
-        if (!wasSlow) await sleep(PROBE_PAUSE_MS, signal);
-        wasSlow = false;
-        started = nowMs();
-        const response = this.attempt(Cluster.method.status, {}, { timeoutMs, signal, connection });
+        await sleep(PROBE_PAUSE_MS, signal);
+        const timeoutMs = Math.max(leastMs, this.#congestedProbeMs(connection));
+        // There is a limit, because a load balancer goes unnoticed while only one of its nodes answers.
+        const options = { timeoutMs, limitMs: SLOW_TIMEOUT_MS_MAX, signal, connection };
+        const response = this.attempt(Cluster.method.status, {}, options);
         // A load balancer can send that call to another node than a stream.
         connection.probeStreams(timeoutMs);
         await response;
       } catch (error) {
-        // Behind a load balancer, other nodes complete calls while that of the waiter is frozen.
-        wasSlow = isTimeout(error) && connection.progress.isRecent(started) && !connection.isBalanced;
         // A node that refuses the probe is alive, and still reports its waiters.
         const isRefusal =
           error instanceof StatusError && (error.code === status.RESOURCE_EXHAUSTED || !isRetryable(error));
-        if (wasSlow || isRefusal || error instanceof OldCredentialsError) continue;
+        if (isRefusal || error instanceof OldCredentialsError) continue;
         const failure = withEffect(error, true) as Error;
         for (const fail of waiters) fail(failure);
       }

@@ -97,7 +97,7 @@ export class Pipeline {
     if (id && this.#sent.has(id)) {
       const leftAt = nowMs();
       const waits = limitOf(operation) === "waits";
-      after(ABANDONED_MS, () => this.#sent.has(id) && !this.progress.excuses(leftAt, waits) && this.retire(), true);
+      after(ABANDONED_MS, () => this.#sent.has(id) && !this.progress.isAlive(leftAt, waits) && this.retire(), true);
     }
     if (this.#unsent.delete(operation)) this.#counts[limitOf(operation)] -= 1;
     if (!(this.#awaited.delete(operation) || this.#expected.delete(operation)) || this.#awaited.size > 0) return;
@@ -124,7 +124,7 @@ export class Pipeline {
     this.call.write({ id: PROBE_ID });
     this.#cancelProbeTimeout = afterReading(timeoutMs, () => {
       this.retire();
-      const message = `${this.label}: DEADLINE_EXCEEDED: no response on the stream within ${timeoutMs} ms`;
+      const message = `${this.label}: DEADLINE_EXCEEDED: no response on the stream within ${Math.round(timeoutMs)} ms`;
       for (const wait of this.#waits()) wait.onFailure(new StatusError(message, status.DEADLINE_EXCEEDED));
     });
   }

@@ -61,7 +61,7 @@ export class Pipelines {
 
   /** Retires the stream after a timeout, unless it still completes other calls. */
   retireIfStuckSince(sinceMs: number, isProbed: boolean): void {
-    if (!this.#current?.progress.excuses(sinceMs, isProbed)) this.retire();
+    if (!this.#current?.progress.isAlive(sinceMs, isProbed)) this.retire();
   }
 
   #onRetired(why: Retirement): void {

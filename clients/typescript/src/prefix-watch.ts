@@ -38,7 +38,7 @@ export class PrefixWatch {
       onEvents(events);
       this.#wake();
     };
-    const parameters = { signal: this.#stop.signal, waitMs: DAY_MS, isHint: true, onMessage };
+    const parameters = { signal: this.#stop.signal, waitMs: DAY_MS, lane: "bypass" as const, isHint: true, onMessage };
     // It is never opened again: at a node's limit, each new watch would evict another.
     const onEnd = () => {
       open.delete(this);

@@ -3,12 +3,10 @@
 import { nowMs } from "./clock.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type * as v1 from "./gen/fencepost/v1/issuer_pb.js";
-import type { Session } from "./hold.js";
+import type { Hold, Session } from "./hold.js";
 import { PrefixWatch } from "./prefix-watch.js";
 import { isRetryable } from "./status.js";
-
-/** Enough for all slots of either kind. A node weighs a List by the size that it asks for. */
-const PAGE_SIZE = 256;
+import type { CallParameters } from "./transport.js";
 
 export interface Listing {
   grants: v1.Grant[];
@@ -21,7 +19,7 @@ export class Reader {
 
   constructor(
     private readonly session: Session,
-    private readonly timeoutMs: number,
+    private readonly hold: Hold,
     waitMs: number,
   ) {
     this.#waitEnd = nowMs() + waitMs;
@@ -35,18 +33,16 @@ export class Reader {
     request: { resource: string; holder?: string; afterToken?: bigint },
     signal: AbortSignal,
   ): Promise<v1.InspectResponse> {
-    const limits = { signal, timeoutMs: this.timeoutMs };
-    return this.#repeat(() => this.session.transport.call(Issuer.method.inspect, () => request, limits), signal);
+    return this.#repeat((limits) => this.session.transport.call(Issuer.method.inspect, () => request, limits), signal);
   }
 
-  /** Returns the grants of all pages. */
-  async list(prefix: string, signal: AbortSignal, afterToken = 0n): Promise<Listing> {
+  /** Returns the grants of all pages. A node weighs a List by the size that it asks for. */
+  async list(prefix: string, pageSize: number, signal: AbortSignal, afterToken = 0n): Promise<Listing> {
     const { transport } = this.session;
-    const limits = { signal, timeoutMs: this.timeoutMs };
-    const request = { prefix, pageSize: PAGE_SIZE, pageToken: "", afterToken };
+    const request = { prefix, pageSize, pageToken: "", afterToken };
     const listing: Listing = { grants: [], header: undefined };
     do {
-      const page = await this.#repeat(() => transport.call(Issuer.method.list, () => request, limits), signal);
+      const page = await this.#repeat((limits) => transport.call(Issuer.method.list, () => request, limits), signal);
       listing.grants.push(...page.grants);
       listing.header ??= page.header;
       request.pageToken = page.nextPageToken;
@@ -54,18 +50,20 @@ export class Reader {
     return listing;
   }
 
+  /** Marks the next read as a poll, which waits behind the calls of other holds. */
+  startPoll(): void {
+    this.hold.startPoll();
+  }
+
   watch(prefix: string, read: Listing["header"], onEvents: (events: v1.WatchEvent[]) => void): PrefixWatch {
     return new PrefixWatch(this.session.transport, this.session.watches, prefix, read, onEvents);
   }
 
-  /**
-   * Outlasts an outage until the wait ends. It repeats whole calls, because one long call would keep other calls of the
-   * client from their turn.
-   */
-  async #repeat<T>(call: () => Promise<T>, signal: AbortSignal): Promise<T> {
+  /** Outlasts an outage until the wait ends. */
+  async #repeat<T>(call: (limits: CallParameters<unknown>) => Promise<T>, signal: AbortSignal): Promise<T> {
     for (;;) {
       try {
-        return await call();
+        return await call({ signal, timeoutMs: this.hold.timeoutMs, lane: this.hold.nextLane() });
       } catch (error) {
         if (!isRetryable(error) || signal.aborted || this.remainingWaitMs() === 0) throw error;
         this.session.transport.warn?.(error);

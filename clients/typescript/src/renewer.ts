@@ -130,7 +130,14 @@ export class Renewer {
     const timeoutMs = Math.min(...grants.map((grant) => grant.remainingMs()));
     const onFailure = (error: Error) => grants.forEach((grant) => grant.recordFailure(error));
     const onAnyFailure = (error: unknown) => batch.grants.forEach((grant) => grant.reportFailedRenewal(error));
-    const limits = { attemptMs, timeoutMs, onFailure, onAnyFailure, signal: batch.stop.signal };
+    const limits = {
+      attemptMs,
+      timeoutMs,
+      onFailure,
+      onAnyFailure,
+      signal: batch.stop.signal,
+      lane: "bypass" as const,
+    };
     const { outcomes } = await this.transport.call(Issuer.method.renew, request, limits);
     for (const [index, grant] of grants.entries()) {
       const outcome = outcomes[index]?.outcome;
@@ -159,7 +166,7 @@ export async function renewNow(
 ): Promise<void> {
   const request = { items: [{ ...key, ttlMs: BigInt(keepMs) }] };
   // As in any renewal, a frozen node must not use up the rest of the lease.
-  const limits = { signal, timeoutMs, attemptMs: Math.min(ATTEMPT_MS, ttlMs / 6) };
+  const limits = { signal, timeoutMs, attemptMs: Math.min(ATTEMPT_MS, ttlMs / 6), lane: "immediate" as const };
   const outcome = (await transport.call(Issuer.method.renew, () => request, limits)).outcomes[0]?.outcome;
   if (outcome?.case === "renewed") return;
   const loss = lossIn(outcome);

@@ -3,13 +3,15 @@
 import { status } from "@grpc/grpc-js";
 
 import { Backoff } from "./backoff.js";
-import type { Suspend } from "./call-limit.js";
 import { nowMs, sleep } from "./clock.js";
+import type { Connection } from "./connection.js";
 import { CallFailedError } from "./errors.js";
 import type { Node } from "./node.js";
+import { SLOW_TIMEOUT_MS_MAX, URGENT_TIMEOUT_MS_MAX, type Latency } from "./progress.js";
 import type { RetryBudget } from "./retry-budget.js";
 import type { Router } from "./router.js";
 import {
+  isNodeAtLimit,
   isOverloaded,
   isRecall,
   isRetryable,
@@ -18,6 +20,8 @@ import {
   StatusError,
   StreamEndedError,
 } from "./status.js";
+import type { Lane } from "./transport.js";
+import type { CongestionWindow, Permit } from "./window.js";
 
 /** Cleanup must notice soon that a node accepts calls again. */
 const BACKGROUND_PAUSE_MS_MAX = 1000;
@@ -27,8 +31,8 @@ const HEALTHY_MS = 10_000;
 const WARNING_DELAY_MS = 3000;
 /** A node recalls no call that is younger than 1 s. Repeating a much younger one at once could be an endless loop. */
 const RECALL_AGE_MS_MIN = 500;
-/** A node that refuses a call at once still needs time for the next. */
-const EXCUSED_DURATION_MS_MIN = 1000;
+/** Longer than the cluster keeps the position of a waiter without a call. */
+const POSITION_MS = 5000;
 /** How long a call may fail without using the budget, except for timeouts and OVERLOADED. This covers a failover. */
 const FREE_RETRIES_MS = 1000;
 /** With so much time left, a call makes one attempt without the budget. */
@@ -42,23 +46,40 @@ interface RetriedCall {
   waitMs: number;
   isRenewal: boolean;
   isBackground: boolean | undefined;
-  /** Absent if the call does not count against a limit. */
-  suspend: Suspend | undefined;
+  /** That of the first attempt. */
+  lane: Lane | "bypass";
+}
+
+/** What the calls of one client share. */
+export interface RetryContext {
+  router: Router;
+  budget: RetryBudget;
+  window: CongestionWindow;
+  latency: Latency;
 }
 
 export interface Attempt {
   /** By `nowMs`. */
   started: number;
+  /** How long the node may be silent. */
+  timeoutMs: number;
+  /** How long the attempt may last while the node completes other calls. */
   limitMs: number;
-  /** Set when the request is sent. */
+  /** Absent if the attempt only waits for the cluster to be found. */
   node?: Node;
+  permit?: Permit;
+  /** Set when the request is sent. */
+  connection?: Connection;
 }
 
 export class Retries {
   lastError?: StatusError;
   /** Whether any attempt can have had an effect. */
   canHaveHadEffect = false;
-  readonly #waitEnd: number;
+  #waitEnd: number;
+  #lane: Lane | "bypass";
+  /** Until then, a waiter may have a position in the queue. */
+  #positionUntil = -Infinity;
   #backoff: Backoff<Node>;
   #failingSince: number;
   #retryAt?: Node;
@@ -68,20 +89,28 @@ export class Retries {
   #triedForMethod?: Set<Node>;
 
   constructor(
-    private readonly router: Router,
-    private readonly budget: RetryBudget,
+    private readonly context: RetryContext,
     readonly call: RetriedCall,
   ) {
     // The cluster allows for slow clocks, so its waits are slightly longer.
     this.#waitEnd = call.begun + call.waitMs + call.waitMs / 256;
+    this.#lane = call.lane;
     this.#backoff = this.#newBackoff();
     this.#failingSince = call.begun;
   }
 
   /** False for urgent calls: renewals, cleanup, and the retries of a waiter or a watch that a node may have accepted. */
   get isNewWork(): boolean {
-    const { isRenewal, isBackground, waitMs } = this.call;
-    return !isRenewal && !isBackground && !(waitMs > 0 && this.canHaveHadEffect);
+    return !this.call.isRenewal && !this.call.isBackground && !this.#mayHavePosition;
+  }
+
+  /** That of the next attempt. The promise "Fair" outranks the window, so a waiter with a position does not wait. */
+  get lane(): Lane | "bypass" {
+    return this.#mayHavePosition || this.context.window.scout === this ? "immediate" : this.#lane;
+  }
+
+  get #mayHavePosition(): boolean {
+    return this.call.waitMs > 0 && this.canHaveHadEffect && nowMs() < this.#positionUntil;
   }
 
   get timeoutFactor(): number {
@@ -92,28 +121,53 @@ export class Retries {
     return this.#waitEnd + this.call.timeoutMs - nowMs();
   }
 
+  postpone(ms: number): void {
+    this.#waitEnd += ms;
+    this.#failingSince += ms;
+  }
+
   /** Without a node, the attempt only waits for the cluster to be found. */
-  startAttempt(attemptMs: number, node?: Node): Attempt {
+  startAttempt(attemptMs: number, node?: Node, permit?: Permit): Attempt {
     const started = nowMs();
-    const timeoutMs = Math.max(attemptMs * this.timeoutFactor, node && this.isNewWork ? node.adaptiveTimeout.ms : 0);
-    return { started, limitMs: timeoutMs + Math.max(0, this.#waitEnd - started), node };
+    const ownMs = attemptMs * this.timeoutFactor;
+    // A waiter has its probes, and a regular renewal must try several nodes within its lease.
+    if (!node || !permit || this.call.waitMs > 0) {
+      const timeoutMs = ownMs + Math.max(0, this.#waitEnd - started);
+      return { started, timeoutMs, limitMs: timeoutMs, node, permit };
+    }
+    // A claim has 2 s, also if a congested node then dies, and needs time for another attempt.
+    const isImmediate = this.#lane === "immediate";
+    const slowMs = Math.max(this.context.latency.timeoutMs, isImmediate ? 0 : node.delay.timeoutMs);
+    const timeoutMs = Math.max(ownMs, this.isNewWork ? slowMs : Math.min(slowMs, URGENT_TIMEOUT_MS_MAX));
+    const longestMs = isImmediate ? 2 * ownMs : Math.min(this.remainingMs() / 2, SLOW_TIMEOUT_MS_MAX);
+    // Only with a short deadline does a node report NO_LEADER before the timeout.
+    const limitMs = permit.isInOutage ? timeoutMs : Math.max(timeoutMs, longestMs);
+    return { started, timeoutMs, limitMs, node, permit };
   }
 
   chooseNode(): Node {
-    return this.#retryAt ?? this.router.choose(this.#triedForMethod ?? this.#backoff.tried, this.#backoff.round);
+    return (
+      this.#retryAt ?? this.context.router.choose(this.#triedForMethod ?? this.#backoff.tried, this.#backoff.round)
+    );
   }
 
   onCompletion(attempt: Attempt): void {
-    this.budget.onCompletion();
-    this.#recordDuration(attempt);
+    this.context.budget.onCompletion();
+    if (this.call.waitMs === 0) this.context.latency.record(attempt.started);
+  }
+
+  /** Must follow the last attempt. */
+  end(): void {
+    if (this.context.window.scout === this) this.context.window.scout = undefined;
   }
 
   /** Whether the node is only slow or has recalled a waiter, so that the failure does not count against it. */
-  isExcused({ node, started }: Attempt, error: StatusError): boolean {
-    if (!node) return false;
-    if (isTimeout(error)) return node.excusesTimeout(started, this.call.waitMs > 0);
+  isExcused({ node, connection, started }: Attempt, error: StatusError): boolean {
+    if (!connection) return false;
+    if (isTimeout(error)) return connection.progress.isAlive(started, this.call.waitMs > 0);
     // A leader that is cut off fills up too, and an urgent call cannot wait until it notices.
-    if (isOverloaded(error)) return node === this.router.leader && (this.isNewWork || node.makesProgress());
+    if (isOverloaded(error))
+      return node === this.context.router.leader && (this.isNewWork || connection.progress.isRecent());
     return this.call.waitMs > 0 && isRecall(error);
   }
 
@@ -129,8 +183,11 @@ export class Retries {
     const { node, started } = attempt;
     const isRecalled = isExcused && isRecall(error);
     if (!isRecalled) this.lastError = error;
-    if (isExcused) this.#recordDuration(attempt, EXCUSED_DURATION_MS_MIN);
+    if (this.#lane === "new" && !isRecalled) this.#lane = "begun";
+    if (node && isTimeout(error) && this.#lane === "begun" && this.call.waitMs === 0)
+      this.context.window.scout ??= this;
     if (node && this.call.waitMs > 0) {
+      if (!isNodeAtLimit(error)) this.#positionUntil = nowMs() + POSITION_MS;
       const wasHealthy = nowMs() - started > HEALTHY_MS;
       if (wasHealthy) this.#backoff = this.#newBackoff();
       // Nodes before 0.1.7 recall their waiters with this error. If there is an outage, the next attempts will show it.
@@ -152,15 +209,18 @@ export class Retries {
   }
 
   /** Waits until the next attempt is due. Throws if the time of the call ends first. */
-  async pause({ node, started, limitMs }: Attempt, error: StatusError, signal: AbortSignal | undefined): Promise<void> {
+  async pause(attempt: Attempt, error: StatusError, signal: AbortSignal | undefined): Promise<void> {
+    const { node, connection, started, timeoutMs } = attempt;
     const { begun, isBackground } = this.call;
+    // Cleanup lets only one of its calls continue after a failure.
+    if (this.#lane === "cleanup") this.#lane = "immediate";
     // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
-    const timedOut = isTimeout(error) || nowMs() - started > limitMs / 2;
+    const timedOut = isTimeout(error) || nowMs() - started > timeoutMs / 2;
     // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
-    if (isTimeout(error) && !node?.makesProgress(started) && ++this.#timeouts === 2)
-      for (const each of this.router.nodes) each.retireIfSilentSince(begun, this.isNewWork);
+    if (isTimeout(error) && !connection?.progress.isRecent(started) && ++this.#timeouts === 2)
+      for (const each of this.context.router.nodes) each.retireIfSilentSince(begun, this.isNewWork);
     // For a call that stays at its node, each attempt is a round.
-    const nodes = node && node === this.#retryAt ? [node] : this.router.nodesOf(this.#backoff.round);
+    const nodes = node && node === this.#retryAt ? [node] : this.context.router.nodesOf(this.#backoff.round);
     const backoffMs = this.#backoff.next(node ? [node] : nodes, timedOut, nodes);
     const jitter = this.isNewWork && isOverloaded(error) ? 1 + Math.random() / 2 : 1;
     const askedMs = (Number(error.info?.retry_after_ms) || 0) * jitter;
@@ -171,7 +231,8 @@ export class Retries {
     const isLasting = this.call.waitMs === 0 && pausedAt - this.#failingSince >= FREE_RETRIES_MS;
     const isFree = !isTimeout(error) && !isOverloaded(error) && !isLasting;
     await sleep(Math.min(pauseMs, this.remainingMs()), signal, isBackground);
-    if (this.isNewWork && !isFree && !isLast && !this.budget.tryTake()) await this.#waitForBudget(error, signal);
+    if (this.isNewWork && !isFree && !isLast && !this.context.budget.tryTake())
+      await this.#waitForBudget(error, signal);
     if (isLast || this.remainingMs() <= 0) throw this.timeoutError(error);
     if (this.#retryAt && this.#retryAt.failedAt > pausedAt) this.#retryAt = undefined;
   }
@@ -180,15 +241,11 @@ export class Retries {
     if (this.#triedForMethod) return upgradeError();
     const { method, waitMs, timeoutMs } = this.call;
     const failure = `${method} did not succeed within ${Math.round(waitMs + timeoutMs)} ms`;
-    return new StatusError(`${failure}: ${this.router.explain(cause)}`, cause.code, cause.info);
+    return new StatusError(`${failure}: ${this.context.router.explain(cause)}`, cause.code, cause.info);
   }
 
   #newBackoff(): Backoff<Node> {
     return new Backoff(this.call.isRenewal || this.call.waitMs > 0);
-  }
-
-  #recordDuration({ node, started }: Attempt, atLeastMs?: number): void {
-    if (this.isNewWork && this.call.waitMs === 0) node?.adaptiveTimeout.record(started, atLeastMs);
   }
 
   /** Returns nothing if the router chooses the node for the next attempt. */
@@ -196,24 +253,22 @@ export class Retries {
     if (staysAtNode(error)) return node;
     if (isExcused) return this.isNewWork || !isTimeout(error) ? node : undefined;
     // Another follower would only forward the call.
-    const { leader } = this.router;
+    const { leader } = this.context.router;
     return this.isNewWork && isOverloaded(error) && leader && !this.#backoff.tried.has(leader) ? leader : undefined;
   }
 
   /** Returns when the call may make an attempt. Throws if its time ends first. */
   async #waitForBudget(error: StatusError, signal: AbortSignal | undefined): Promise<void> {
-    const wait = async () => {
-      const until = nowMs() + this.remainingMs() - (this.#hasSkippedBudget ? 0 : LAST_ATTEMPT_MS);
-      if (await this.budget.take(until, signal)) return;
-      if (this.#hasSkippedBudget) throw this.timeoutError(error);
-      this.#hasSkippedBudget = true;
-    };
-    await (this.call.suspend?.(wait(), () => this.remainingMs()) ?? wait());
+    const until = nowMs() + this.remainingMs() - (this.#hasSkippedBudget ? 0 : LAST_ATTEMPT_MS);
+    if (await this.context.budget.take(until, signal)) return;
+    if (this.#hasSkippedBudget) throw this.timeoutError(error);
+    this.#hasSkippedBudget = true;
   }
 
   #throwIfAllAreOld(): void {
     const tried = this.#triedForMethod;
-    if (tried && this.router.nodesOf(this.#backoff.round).every((node) => tried.has(node))) throw upgradeError();
+    if (tried && this.context.router.nodesOf(this.#backoff.round).every((node) => tried.has(node)))
+      throw upgradeError();
   }
 }
 

@@ -2,6 +2,7 @@ import { promises as dns } from "node:dns";
 import { isIP, isIPv6 } from "node:net";
 
 import { after, nowMs } from "./clock.js";
+import { isFromLeader } from "./connection.js";
 import { CredentialsReloader } from "./credentials.js";
 import type { StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import type { ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
@@ -79,10 +80,9 @@ export class Router {
     const hint = header?.leader?.address;
     const leaders = this.nodes.filter(({ name, address }) => name === hint || address === hint);
     const leader = leaders.includes(answering) ? undefined : healthiest(leaders);
-    if (leader && nowMs() - leader.failedAt > AVOID_MS) this.#preferred = leader;
-    // Behind a proxy, the leader has another address than it advertises.
-    const isLeader = leaders.includes(answering) || (header?.nodeId && header.nodeId === header.leader?.nodeId);
-    this.leader = isLeader ? answering : leader;
+    // Calls through its followers would make a congested leader slower.
+    if (leader && (nowMs() - leader.failedAt > AVOID_MS || leader.isOnlyCongested)) this.#preferred = leader;
+    this.leader = leaders.includes(answering) || isFromLeader(header) ? answering : leader;
   }
 
   /** Moves the calls to other nodes, and looks for a new address or new credentials. */
@@ -197,7 +197,9 @@ export class Router {
   }
 
   #newNode(name: string, address: string): Node {
-    return new Node(name, address, this.#credentials.current, () => this.#credentials.rereadToken(), this.onStatus);
+    const rereadToken = () => this.#credentials.rereadToken();
+    const congestedTimeoutMs = () => Math.max(0, ...this.nodes.map(({ delay }) => delay.timeoutMs));
+    return new Node(name, address, this.#credentials.current, rereadToken, this.onStatus, congestedTimeoutMs);
   }
 }
 

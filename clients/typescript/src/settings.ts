@@ -11,7 +11,10 @@ import { checkCallback, checkOptions, validDuration, validName } from "./validat
 export interface ClientOptions {
   /** All nodes, as `host:port`. `FENCEPOST_ENDPOINTS`; by default those of `fencepost dev`. */
   endpoints?: string | readonly string[] | undefined;
-  /** How long a call tries to reach the cluster, in addition to its wait. `FENCEPOST_TIMEOUT`; by default 10 s. */
+  /**
+   * How long a call tries to reach the cluster, in addition to its wait. `FENCEPOST_TIMEOUT`; by default 10 s.
+   * The time in the client's queue postpones a call's deadline, as long as the cluster completes the calls ahead of it.
+   */
   timeoutMs?: number | undefined;
   /** The only cluster to accept. The first call then waits for no far or dead endpoint. `FENCEPOST_CLUSTER_ID`. */
   clusterId?: string | undefined;

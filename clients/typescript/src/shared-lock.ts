@@ -88,7 +88,7 @@ export class SharedLock {
   ) {
     this.#exclusive = `${name}/exclusive`;
     this.#slotPrefix = `${name}/shared/`;
-    this.#reader = new Reader(session, hold.timeoutMs, waitMs);
+    this.#reader = new Reader(session, hold, waitMs);
   }
 
   async shared(): Promise<Lease> {
@@ -196,7 +196,7 @@ export class SharedLock {
   }
 
   async #readSlots(signal: AbortSignal, afterToken: bigint): Promise<Listing> {
-    const read = this.#reader.list(this.#slotPrefix, signal, afterToken);
+    const read = this.#reader.list(this.#slotPrefix, SLOTS.size, signal, afterToken);
     const { grants, header } = await this.#explainDenial("read", read);
     return { grants: grants.filter(({ resource }) => SLOTS.has(resource.slice(this.#slotPrefix.length))), header };
   }

@@ -18,6 +18,8 @@ import { warn } from "./warning.js";
 const SLOTS_MAX = 64;
 /** Leaves room for "/slots/queue". */
 const NAME_CHARS_MAX = 148;
+/** Has room for all slots and the queue lock. A larger page would weigh more in the turns of a node. */
+const PAGE_SIZE = 100;
 const QUEUE_TTL_MS = 5000;
 /** How many races a caller may lose before it queues, where it cannot starve. */
 const ARRIVAL_TRIES = 4;
@@ -67,7 +69,7 @@ export class SlotSearch {
     this.#prefix = `${request.name}/slots/`;
     this.#queue = `${this.#prefix}queue`;
     this.#slots = Array.from({ length: SLOTS_MAX }, (_, n) => `${this.#prefix}${n}`);
-    this.#reader = new Reader(session, hold.timeoutMs, request.waitMs);
+    this.#reader = new Reader(session, hold, request.waitMs);
   }
 
   async run(callers: SlotCallers): Promise<HeldLease> {
@@ -95,7 +97,9 @@ export class SlotSearch {
       const first = await this.#look();
       const { spare } = first.othersWait && first.spare.length > 0 ? await this.#look(await this.#countAhead()) : first;
       if (spare.length === 0) break;
-      const grant = await this.#acquire(lost > 0 ? randomItem(spare) : spare[0]!, 0);
+      // The longer a call takes, the more callers race for the lowest slot.
+      const isRandom = lost > 0 || this.session.transport.hasQueue;
+      const grant = await this.#acquire(isRandom ? randomItem(spare) : spare[0]!, 0);
       if (grant) return grant;
       if (own.searching > RACERS_PER_SLOT_MAX * slots) break;
     }
@@ -129,6 +133,7 @@ export class SlotSearch {
     let mostAhead = 1;
     let pauseMs = shortestPauseMs(queued.indexOf(this));
     while (!(await within(pauseMs, hasEnded))) {
+      this.#reader.startPoll();
       const ownAhead = queued.indexOf(this);
       const ahead = ownAhead >= slots ? ownAhead : await this.#countAhead();
       const { spare } = await this.#look(ahead);
@@ -201,7 +206,7 @@ export class SlotSearch {
 
   /** Returns the held resources below the prefix. */
   async #list(): Promise<Set<string>> {
-    const { grants, header } = await this.#reader.list(this.#prefix, this.signal);
+    const { grants, header } = await this.#reader.list(this.#prefix, PAGE_SIZE, this.signal);
     const held = new Set(grants.map(({ resource }) => resource));
     this.#listed = header;
 

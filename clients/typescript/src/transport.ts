@@ -12,6 +12,13 @@ export const TRANSPORT = Symbol("transport");
 export type Method<I extends DescMessage, O extends DescMessage> =
   DescMethodUnary<I, O> | DescMethodServerStreaming<I, O>;
 
+/** Says in which order the congestion window admits an attempt. */
+export type Lane =
+  | "immediate" // Takes room, but never waits, because a grant or a position is at stake.
+  | "cleanup" // Takes room from new work, but never waits behind it.
+  | "begun" // Retries and further calls of new work, so that work that has begun also ends.
+  | "new"; // The first call of an operation, or a poll.
+
 export interface CallParameters<Response = never> {
   signal?: AbortSignal;
   /** The time for all attempts; by default that of the client. */
@@ -20,7 +27,13 @@ export interface CallParameters<Response = never> {
   attemptMs?: number;
   /** The time that the call may also spend in a queue, or as an open stream. */
   waitMs?: number;
-  /** Set for cleanup, which limits its own calls, and lets the process exit between attempts. */
+  /** That of the first attempt; by default "new". Regular renewals and hints bypass the window. */
+  lane?: Lane | "bypass";
+  /** Set for a candidate for leader, whose `onFailure` must learn of an outage even if it gets no permit. */
+  isCandidate?: boolean;
+  /** Learns by how much the time in the window's queue has postponed the end of the wait, and of the call. */
+  onPostponed?: (ms: number) => void;
+  /** Set for cleanup, which lets the process exit between attempts. */
   isBackground?: boolean;
   /** Set if an earlier call with this request has failed. */
   isRetry?: boolean;
@@ -53,6 +66,8 @@ export interface Transport {
   readonly isUnavailable: boolean;
   /** Like `answeredAt`, but also counts the Status of a node that is in contact with its cluster. */
   readonly reachedAt: number;
+  /** Whether calls wait for the congestion window. */
+  readonly hasQueue?: boolean;
   /** Returns the first response of the known cluster. `request` runs just before each attempt is sent. */
   call<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
@@ -63,5 +78,7 @@ export interface Transport {
   warn?(error: StatusError): void;
   /** Learns of each new lease, so that it can end it without a call. */
   track?(grant: Grant): void;
+  /** Restores the largest congestion window, for the last releases of a client. */
+  openWindow?(): void;
   close(): void;
 }

@@ -265,7 +265,7 @@ test("a recalled waiter repeats its request on its stream", BOUNDED, async (t) =
 for (const isStuck of [false, true]) {
   const behaviour = isStuck ? "retires a stream if only single calls complete" : "keeps a stream that completes calls";
   test(`a timeout ${behaviour}`, BOUNDED, async (t) => {
-    const { client, hold, open, fire, step, node } = await stoppedCluster(t);
+    const { client, hold, open, fire, step, node, acquire } = await stoppedCluster(t);
     const stream = await open();
     const retirements = t.mock.method(StreamPause.prototype, "start");
     node.frozen = true;
@@ -274,9 +274,9 @@ for (const isStuck of [false, true]) {
     node.frozen = false;
     step(1);
     await (isStuck ? client.inspect("b") : hold());
-    fire(1000);
     // The response to the first attempt is still missing a second later.
-    step(1);
+    acquire.next.push(() => (step(1), granted()));
+    fire(1000);
     await late;
     fire(1000);
     assert.equal(retirements.mock.callCount(), Number(isStuck));

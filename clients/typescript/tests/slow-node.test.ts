@@ -6,7 +6,6 @@ import { test, type TestContext } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
-import { CallLimit } from "../src/call-limit.js";
 import { Members } from "../src/members.js";
 import { Node } from "../src/node.js";
 import { ReconnectPause } from "../src/reconnect-pause.js";
@@ -74,9 +73,9 @@ function emptyBudget(t: TestContext) {
   return budget;
 }
 
-test("the timeout of new work is four times the latest duration, from 1 to 5 s, for 10 s", BOUNDED, async (t) => {
+test("the timeout of new work is 1.5 times the latest duration, from 1 to 5 s, for 10 s", BOUNDED, async (t) => {
   const { client, inspect, step, attemptsOf } = await slowCluster(t);
-  for (const ms of [500, 100, 2000, 2000]) {
+  for (const ms of [1000, 100, 4000, 4000]) {
     inspect.next.push(() => (step(ms), {}));
     await client.inspect("a");
   }
@@ -84,22 +83,28 @@ test("the timeout of new work is four times the latest duration, from 1 to 5 s, 
   await client.inspect("a");
   assert.deepEqual(
     attemptsOf("Inspect").map(({ timeoutMs }) => timeoutMs),
-    [1000, 2000, 1000, 5000, 1000],
+    [1000, 1500, 1000, 5000, 1000],
   );
 });
 
-test("claims and cleanup keep their timeouts at a slow node, and are no new work", BOUNDED, async (t) => {
-  const { client, acquire, step, attemptsOf } = await slowCluster(t);
-  acquire.next.push(() => (step(900), granted({ replayed: true })));
-  await client.hold("a", { ttlMs: TTL_MS }, () => {});
-  await client.inspect("a");
-  const first = (method: string) => [attemptsOf(method)[0]?.timeoutMs, attemptsOf(method)[0]?.isNewWork];
-  assert.deepEqual(["Renew", "Release", "Inspect"].map(first), [
-    [500, false],
-    [1000, false],
-    [3600, true],
-  ]);
-});
+test(
+  "slow commits raise the timeouts of claims and cleanup to at most 2 s, which are no new work",
+  BOUNDED,
+  async (t) => {
+    const { client, acquire, renew, release, step, attemptsOf } = await slowCluster(t);
+    acquire.next.push(() => (step(900), granted({ replayed: true })));
+    renew.next.push((request) => (step(2000), renew.usually(request)));
+    release.next.push((request) => (step(2000), release.usually(request)));
+    await client.hold("a", { ttlMs: TTL_MS }, () => {});
+    await client.inspect("a");
+    const first = (method: string) => [attemptsOf(method)[0]?.timeoutMs, attemptsOf(method)[0]?.isNewWork];
+    assert.deepEqual(["Renew", "Release", "Inspect"].map(first), [
+      [1350, false],
+      [2000, false],
+      [3000, true],
+    ]);
+  },
+);
 
 test("the time in a queue does not raise the timeout", BOUNDED, async (t) => {
   const { client, acquire, step, attemptsOf } = await slowCluster(t);
@@ -113,7 +118,7 @@ test("after a timeout, new work stays at a node that completes other calls", BOU
   acquire.next.push(timeoutAfter(499));
   await client.hold("a", () => client.inspect("a"));
   assert.deepEqual([route(acquire), route(inspect), searches()], [[0, 0], [0, 0], 0]);
-  assert.equal(attemptsOf("Acquire")[1]?.timeoutMs, 4000);
+  assert.equal(attemptsOf("Acquire")[1]?.timeoutMs, 2000);
 });
 
 for (const cause of ["an older call", "a call before the attempt", "a stale token"] as const) {
@@ -144,15 +149,6 @@ test("after an excused timeout, a renewal tries the next node, and moves no othe
   assert.deepEqual(route(inspect), [0, 0]);
 });
 
-test("a probe that times out at a slow node is repeated at once, and moves no waiter", BOUNDED, async (t) => {
-  const { client, acquire, nodeStatus, pauses, timeoutAfter } = await slowCluster(t);
-  const grant = delayed(granted());
-  acquire.next.push(grant.handler);
-  nodeStatus.next.push(timeoutAfter(0), () => (grant.respond(), noResponse()));
-  await client.hold("a", WAIT, () => {});
-  assert.deepEqual([acquire.requests.length, pauses()], [1, [500]]);
-});
-
 test("behind a load balancer, the calls of other nodes excuse no probe", BOUNDED, async (t) => {
   const { client, node, acquire, nodeStatus, timeoutAfter } = await slowCluster(t);
   acquire.next.push(noResponse);
@@ -171,7 +167,7 @@ for (const isProxied of [false, true]) {
     acquire.next.push(overloaded, overloaded, overloaded);
     await client.hold("a", () => {});
     assert.deepEqual([route(acquire), pauses(), searches()], [[0, 0, 0, 0], [125, 125, 210], 0]);
-    assert.equal(attemptsOf("Acquire")[1]?.timeoutMs, 4000);
+    assert.equal(attemptsOf("Acquire")[1]?.timeoutMs, 1000);
   });
 }
 
@@ -296,22 +292,6 @@ test("calls that wait for the budget let others pass, and can be cancelled", BOU
   await client.hold("b", () => {});
   cancellation.abort(new Error("enough"));
   await Promise.all(calls);
-});
-
-test("a task that continues after a pause keeps the limit, and goes before new ones", async () => {
-  const limit = new CallLimit(1);
-  const order: string[] = [];
-  const [pause, work] = [delayed(undefined), delayed(undefined)];
-  const tasks = [
-    limit.run((suspend) => suspend(pause.handler(), () => TTL_MS).then(() => order.push("resumed"))),
-    limit.run(() => work.handler().then(() => order.push("running"))),
-    limit.run(() => Promise.resolve(order.push("new"))),
-  ];
-  pause.respond();
-  await new Promise(setImmediate);
-  work.respond();
-  await Promise.all(tasks);
-  assert.deepEqual(order, ["running", "resumed", "new"]);
 });
 
 test("the pause between new connections doubles up to 16 to 32 s, and starts again after a minute", (t) => {

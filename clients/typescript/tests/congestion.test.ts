@@ -1,0 +1,312 @@
+// The calls that a slow node gets. The clock and the timers of attempts stand still unless a test advances them.
+
+import assert from "node:assert/strict";
+import { createRequire } from "node:module";
+import { test, type TestContext } from "node:test";
+
+import { status } from "@grpc/grpc-js";
+
+import { Connection } from "../src/connection.js";
+import type { ClientOptions } from "../src/index.js";
+import { Node } from "../src/node.js";
+import { QueueingDelay } from "../src/queueing-delay.js";
+import { ATTEMPTS_MAX, CongestionWindow } from "../src/window.js";
+import { delayed, failure, fakeCluster, granted, noResponse, resourcesOf, TTL_MS } from "./fake-cluster.js";
+import { collectWarnings, runScript, stopped, until } from "./support.js";
+
+/** An import would make a copy, in which nothing can be replaced. */
+const load = createRequire(__filename);
+const clock = load("../src/clock.js") as typeof import("../src/clock.js");
+const metadata = load("../src/metadata.js") as typeof import("../src/metadata.js");
+const BOUNDED = { timeout: 100_000 };
+const LONG = { ttlMs: TTL_MS };
+const WAIT = { ttlMs: TTL_MS, waitMs: TTL_MS };
+const fromQueue = granted({ afterWait: true, leaseMs: 2000n });
+const nextTurn = () => new Promise(setImmediate);
+
+/** Returns the function that advances the clock, and fires the timers of attempts. */
+function virtualTime(t: TestContext): (ms: number) => void {
+  const step = stopped(t, clock.monotonic);
+  const timers = new Map<() => void, number>();
+  const { afterReading, measureStalls } = clock;
+  const { CallMetadata } = metadata;
+  t.after(() => {
+    Object.assign(clock, { afterReading, measureStalls });
+    Object.assign(metadata, { CallMetadata });
+  });
+  clock.afterReading = (ms, action) => (timers.set(action, clock.nowMs() + ms), () => timers.delete(action));
+  clock.measureStalls = () => () => 0;
+  // The fake nodes would apply a deadline in real time.
+  metadata.CallMetadata = class extends CallMetadata {
+    constructor(accessToken: string | undefined) {
+      super(accessToken);
+    }
+  };
+  return (ms) => {
+    step(ms);
+    for (const [action, due] of [...timers]) if (due <= clock.nowMs() && timers.delete(action)) action();
+  };
+}
+
+/** Starts nodes, and a client that calls their leader. */
+async function virtualCluster(t: TestContext, size = 1, options: ClientOptions = {}) {
+  /* eslint-disable @typescript-eslint/unbound-method -- they stay methods of their classes */
+  const { attempt } = Node.prototype;
+  const { send } = Connection.prototype;
+  /* eslint-enable @typescript-eslint/unbound-method */
+  const cluster = await fakeCluster(t, size, { singleCalls: true, followMembers: false, ...options });
+  const { client, nodes, node, inspect } = cluster;
+  Node.prototype.attempt = attempt;
+  const advance = virtualTime(t);
+  const sent: string[] = [];
+  let open = 0;
+  t.after(() => (Connection.prototype.send = send));
+  Connection.prototype.send = function (method, ...rest) {
+    sent.push(method.name);
+    open += 1;
+    return send
+      .bind(this)(method, ...rest)
+      .finally(() => (open -= 1));
+  };
+  /** Waits until the client has handled all responses, and so many calls are open. */
+  const settle = (count: () => number = () => 0) => until(async () => (await nextTurn(), open === count()));
+
+  const entries = t.mock.method(CongestionWindow.prototype, "tryEnter");
+  for (const { header } of nodes) header.leader.address = node.address;
+  await until(async () => (await client.inspect("a"), await settle(), advance(6000), inspect.nodes.at(-1) === node));
+  inspect.nodes.length = 0;
+  const window = entries.mock.calls[0]!.this as CongestionWindow;
+  entries.mock.restore();
+
+  const queue: (() => void)[] = [];
+  return {
+    ...cluster,
+    advance,
+    settle,
+    queue,
+    sentCount: (method: string) => sent.filter((name) => name === method).length,
+    collapse: () => window.leave(window.tryEnter("immediate")!, "timeout"),
+    /** Makes the responses of these methods wait in `queue`. */
+    enqueue(...methods: { usually: (request: never) => unknown }[]) {
+      for (const method of methods) {
+        const { usually } = method;
+        method.usually = (request) => new Promise<void>((resolve) => queue.push(resolve)).then(() => usually(request));
+      }
+    },
+    /** Answers `count` calls every `ms`, until `work` has ended. Returns the length of the queue in each round. */
+    async serve(work: Promise<unknown>, count: number, ms: number) {
+      const lengths: number[] = [];
+      let hasEnded = false;
+      const end = () => (hasEnded = true);
+      work.then(end, end);
+      for (await settle(() => queue.length); !hasEnded; await settle(() => queue.length)) {
+        lengths.push(queue.length);
+        advance(ms);
+        for (const respond of queue.splice(0, count)) respond();
+      }
+      await work;
+      return lengths;
+    },
+    holdTogether: (count: number, options: object = LONG) =>
+      Promise.all(Array.from({ length: count }, (_, n) => client.hold(`job/${n}`, options, () => {}))),
+  };
+}
+
+test("a burst at a slow node repeats no call, and the queue at the node shrinks", BOUNDED, async (t) => {
+  const { acquire, release, nodeStatus, enqueue, serve, holdTogether } = await virtualCluster(t);
+  enqueue(acquire, release, nodeStatus);
+  const lengths = await serve(holdTogether(200), 8, 240);
+  assert.deepEqual([acquire.requests.length, release.requests.length, lengths[0]], [200, 200, ATTEMPTS_MAX]);
+  // At its largest size, the window would keep twice as many calls there, with the releases.
+  assert.ok(Math.max(...lengths.slice(30)) <= ATTEMPTS_MAX, lengths.join());
+});
+
+for (const isCollapsed of [false, true]) {
+  const window = isCollapsed ? "a collapsed window" : "a full window";
+  test(`a batch on slow disks outlasts the timeout with ${window}, which does not stay small`, BOUNDED, async (t) => {
+    const cluster = await virtualCluster(t, 1, { timeoutMs: 3000 });
+    const { acquire, release, enqueue, serve, collapse, holdTogether } = cluster;
+    enqueue(acquire, release);
+    if (isCollapsed) collapse();
+    const { length: rounds } = await serve(holdTogether(5 * ATTEMPTS_MAX), Infinity, 800);
+    assert.deepEqual([acquire.requests.length, release.requests.length], [5 * ATTEMPTS_MAX, 5 * ATTEMPTS_MAX]);
+    assert.ok(rounds >= 6 && rounds <= (isCollapsed ? 20 : 10), `${rounds} rounds`);
+  });
+}
+
+for (const kind of ["waiters", "cancelled calls"]) {
+  test(`${kind} keep their permits until the node has accepted them`, BOUNDED, async (t) => {
+    const { client, acquire, withdraw, nodeStatus, advance, sentCount } = await virtualCluster(t);
+    const [answer, withdrawn] = [delayed({}), delayed({})];
+    acquire.usually = noResponse;
+    nodeStatus.usually = answer.handler;
+    withdraw.usually = withdrawn.handler;
+    const [first, second] = [new AbortController(), new AbortController()];
+    const start = ({ signal }: AbortController) =>
+      client.acquire("a", { waitMs: kind === "waiters" ? TTL_MS : 0, signal });
+    const holds = Promise.allSettled([...Array.from({ length: ATTEMPTS_MAX }, () => start(first)), start(second)]);
+    await until(() => acquire.requests.length === ATTEMPTS_MAX);
+    if (kind !== "waiters") first.abort();
+    const asked = nodeStatus.requests.length;
+    advance(40);
+    await until(() => nodeStatus.requests.length > asked);
+    assert.equal(sentCount("Acquire"), ATTEMPTS_MAX);
+    answer.respond();
+    await until(() => acquire.requests.length > ATTEMPTS_MAX);
+    for (const cancellation of [first, second]) cancellation.abort();
+    withdrawn.respond();
+    await holds;
+  });
+}
+
+test("the time in the window's queue does not shorten a wait", BOUNDED, async (t) => {
+  const { client, acquire, inspect, enqueue, serve, collapse } = await virtualCluster(t);
+  enqueue(inspect);
+  collapse();
+  const reads = Array.from({ length: 4 }, () => client.inspect("a"));
+  await serve(Promise.all([...reads, client.acquire("a", { ...LONG, waitMs: 500 })]), Infinity, 800);
+  assert.equal(acquire.requests[0]?.waitMs, 500n);
+});
+
+test("a collapsed window and slow disks cost none of 1,000 waiters its position or its grant", BOUNDED, async (t) => {
+  const cluster = await virtualCluster(t, 2);
+  const { node, acquire, renew, nodeStatus, advance, settle, enqueue, queue, collapse, holdTogether } = cluster;
+  const grants = delayed(fromQueue);
+  acquire.usually = () => (acquire.nodes.at(-1) === node ? noResponse() : grants.handler());
+  enqueue(renew);
+  const holds = holdTogether(1000, WAIT);
+  while (acquire.requests.length < 1000) {
+    await settle(() => acquire.requests.length);
+    advance(40);
+    await clock.sleep(40);
+  }
+  await settle(() => 1000);
+
+  // The node freezes. After the timeout of one probe, the clock stands still, and no call completes.
+  let probes = 0;
+  nodeStatus.usually = () => (nodeStatus.nodes.at(-1) === node ? ((probes += 1), noResponse()) : {});
+  collapse();
+  await until(() => probes);
+  advance(500);
+  await until(() => acquire.requests.length === 2000);
+  collapse();
+  grants.respond();
+  await until(() => renew.requests.length === 1000);
+  for (const respond of queue) respond();
+  await holds;
+  assert.deepEqual([acquire.requests.length, renew.requests.length], [2000, 1000]);
+});
+
+for (const [call, timeoutMs] of [["claim", 500] as const, ["release", 1000] as const]) {
+  test(`a stuck ${call} moves on after its timeout, despite other completions`, BOUNDED, async (t) => {
+    const { client, node, acquire, renew, release, advance } = await virtualCluster(t, 2);
+    const method = call === "claim" ? renew : release;
+    acquire.usually = () => fromQueue;
+    method.next.push(noResponse);
+    const hold = client.hold("a", WAIT, () => {});
+    await until(() => method.nodes.length);
+    advance(timeoutMs - 1);
+    await client.inspect("a");
+    advance(1);
+    await hold;
+    assert.deepEqual([method.nodes.length, method.nodes[1] === node], [2, false]);
+  });
+}
+
+for (const [where, limitMs] of [["at one node", 5000] as const, ["behind a load balancer", 1000] as const]) {
+  test(`${where}, completions extend an attempt of new work to ${limitMs} ms`, BOUNDED, async (t) => {
+    const { client, node, acquire, advance, settle } = await virtualCluster(t, 2);
+    acquire.next.push(noResponse);
+    const hold = client.hold("a", LONG, () => {});
+    await until(() => acquire.nodes.length);
+    for (let ms = 0; ms < limitMs; ms += 250) {
+      if (where !== "at one node") node.header.nodeId += 1n;
+      await client.inspect("a");
+      await settle(() => 1);
+      assert.equal(acquire.nodes.length, 1);
+      advance(250);
+    }
+    await hold;
+    assert.ok(acquire.nodes[1] === node);
+  });
+}
+
+test("a late probe moves no waiter while its node completes calls", BOUNDED, async (t) => {
+  const { client, acquire, nodeStatus, advance, settle } = await virtualCluster(t, 2);
+  collectWarnings(t);
+  acquire.next.push(noResponse);
+  nodeStatus.next.push(noResponse);
+  const hold = client.hold("a", WAIT, () => {});
+  await until(() => nodeStatus.next.length === 0);
+  for (let ms = 0; ms < 3000; ms += 250) {
+    await client.inspect("a");
+    advance(250);
+  }
+  await settle(() => 2);
+  assert.equal(acquire.requests.length, 1);
+  advance(500);
+  await hold;
+});
+
+for (const delayMs of [0, 300]) {
+  test(`after a timeout, calls ${delayMs ? "return to a congested" : "avoid an idle"} leader`, BOUNDED, async (t) => {
+    const { client, node, inspect, nodeStatus, advance, settle } = await virtualCluster(t, 2);
+    const [answer, retry] = [delayed({}), delayed({})];
+    inspect.next.push(failure(status.DEADLINE_EXCEEDED), retry.handler);
+    nodeStatus.next.push(answer.handler);
+    const read = client.inspect("a");
+    await until(() => inspect.nodes.length === 2);
+    advance(delayMs);
+    answer.respond();
+    await settle(() => 1);
+    retry.respond();
+    await read;
+    await client.inspect("a");
+    assert.equal(inspect.nodes[2] === node, delayMs > 0);
+  });
+}
+
+test("while a node is congested, a silent connection gets more time before it is replaced", BOUNDED, async (t) => {
+  const { client, inspect, nodeStatus, advance } = await virtualCluster(t);
+  t.mock.getter(QueueingDelay.prototype, "timeoutMs", () => 2000);
+  const retirements = t.mock.method(Connection.prototype, "retire");
+  nodeStatus.usually = noResponse;
+  inspect.next.push(noResponse, noResponse);
+  const read = client.inspect("a").catch(() => {});
+  await until(() => inspect.nodes.length);
+  advance(2000);
+  assert.equal(retirements.mock.callCount(), 0);
+  await until(() => retirements.mock.callCount());
+  await Promise.all([client.close(), read]);
+});
+
+test("callers of a semaphore ask for small pages, and try different slots while calls are queued", async (t) => {
+  const { client, acquire, list, collapse } = await virtualCluster(t);
+  collapse();
+  await Promise.all(Array.from({ length: 50 }, () => client.holdSlot("s", 64, WAIT, () => {})));
+  assert.ok(new Set(resourcesOf(acquire)).size > 2);
+  assert.equal(list.requests[0]?.pageSize, 100);
+});
+
+test("a blocked event loop is no congestion", (t) => {
+  const step = stopped(t, clock.monotonic);
+  const delay = new QueueingDelay();
+  const started = clock.nowMs();
+  delay.recordCall(started);
+  const endSample = clock.measureStalls();
+  step(600);
+  delay.recordStatus(started, endSample(), false);
+  assert.equal(delay.sample?.isCongested, false);
+});
+
+test("a measurement of the delay does not keep the process alive", BOUNDED, async (t) => {
+  const { node, inspect, nodeStatus } = await fakeCluster(t);
+  inspect.next.push(failure(status.DEADLINE_EXCEEDED));
+  nodeStatus.usually = () => (inspect.requests.length > 0 ? noResponse() : {});
+  const output = await runScript(`
+    require("../src/progress").SLOW_TIMEOUT_MS_MAX = ${TTL_MS};
+    const { Client } = require("../src");
+    const client = new Client({ endpoints: "${node.address}", followMembers: false, timeoutMs: 60000 });
+    client.inspect("a").then(() => console.log("done"));`);
+  assert.equal(output, "done");
+});
