@@ -102,6 +102,17 @@ async fn an_argument_gets_the_login_only_as_the_user_of_a_url() {
 }
 
 #[tokio::test]
+async fn a_nested_login_keeps_its_placeholders() {
+    let psql = Psql::new(ADMITS);
+    let line = "URL=postgres://{login}@second fencepost guard login --fill URL -- job";
+    for arguments in [vec![line], line.split(' ').collect()] {
+        let job = [vec!["/bin/echo"], arguments].concat();
+        let run = psql.run(&[], &job, &[]).await;
+        assert_eq!((run.code, run.stdout.trim()), (Some(0), line));
+    }
+}
+
+#[tokio::test]
 async fn a_job_may_use_another_server_on_request() {
     let psql = Psql::new(ADMITS);
     for (url, filled) in [("mysql://app@", "mysql://app@"), ("{login}@", "nightly_7@")] {

@@ -55,8 +55,19 @@ impl Environment {
     }
 }
 
+/// Changes nothing if the arguments start another `guard login`, which needs the placeholders for its own login.
+pub(super) fn fill_arguments(arguments: &[OsString], login: &str) -> Vec<OsString> {
+    let texts: Vec<_> = arguments.iter().map(|it| it.to_string_lossy()).collect();
+    let words: Vec<&str> = texts.iter().flat_map(|it| it.split_whitespace()).collect();
+    let is_nested = |pair: &[&str]| pair[0] == "guard" && pair[1] == "login";
+    match words.windows(2).any(is_nested) {
+        true => arguments.to_vec(),
+        false => arguments.iter().map(|it| fill(it, login)).collect(),
+    }
+}
+
 /// Replaces the placeholder only as the user of a URL, because a script for `sh -c` may contain `${login}`.
-pub(super) fn fill_argument(argument: &OsStr, login: &str) -> OsString {
+fn fill(argument: &OsStr, login: &str) -> OsString {
     let Some(text) = argument.to_str() else {
         return argument.to_owned();
     };

@@ -12,7 +12,7 @@ use std::{ffi::OsString, os::unix::process::CommandExt as _, process::Command, t
 
 use fencepost_core::sequencer::Sequencer;
 
-use self::environment::{Environment, fill_argument};
+use self::environment::{Environment, fill_arguments};
 use self::gate_url::GateUrl;
 use super::held::held_locks;
 use crate::output::exit::{self, Failure, USAGE};
@@ -75,7 +75,7 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
 
     let (program, arguments) = args.command.split_first().expect("clap requires a command");
     let mut command = Command::new(program);
-    command.args(arguments.iter().map(|it| fill_argument(it, &login)));
+    command.args(fill_arguments(arguments, &login));
     environment.export(&login, &mut command);
     Err(Failure::cannot_run(program, &command.exec()))
 }
