@@ -97,5 +97,9 @@ pub(crate) fn run(args: &Args, options: &connection::Options) -> exit::CommandRe
             Some(Scenario::Hold(args)) => hold::run(args, options).await,
         }
     };
-    caller::runtime()?.block_on(load)
+    let runtime = caller::runtime()?;
+    let outcome = runtime.block_on(load);
+    // A thread may still try to connect for the metrics. It must not keep the process alive.
+    runtime.shutdown_background();
+    outcome
 }
