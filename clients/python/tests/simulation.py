@@ -154,6 +154,11 @@ class Simulation:
         """Returns the time between the last two attempts of a method."""
         return self.exchanges[method][-1].at - self.exchanges[method][-2].at
 
+    async def stall(self, after: float, seconds: float) -> None:
+        """Keeps the client's thread from running, as a call that holds the GIL does."""
+        await _clock.sleep(after)
+        self._loop.now += seconds
+
     def collapse_window(self) -> None:
         window = self.calls.window
         window.leave(window._admit(Lane.NEW), Feedback.TIMEOUT)

@@ -69,6 +69,12 @@ def test_request_is_not_repeated_while_its_node_completes_calls(simulation: Simu
     assert simulation.nodes("Inspect") == [0]
 
 
+def test_response_that_a_stall_has_delayed_is_no_timeout(simulation: Simulation) -> None:
+    simulation.script = lambda each: 2.55 if each.method == "Inspect" and each.number == 1 else 0
+    simulation.run(simulation.inspect(), simulation.stall(after=0.5, seconds=2))
+    assert simulation.nodes("Inspect") == [0]
+
+
 def test_attempt_ends_one_timeout_after_the_last_completion(simulation: Simulation) -> None:
     simulation.script = hang_first("Inspect")
     simulation.run(simulation.inspect(), simulation.keep_completing(1.95))

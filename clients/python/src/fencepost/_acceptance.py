@@ -20,7 +20,6 @@ _ACCEPT_SECONDS_MAX = 2.0
 
 
 class _Request(NamedTuple):
-    permit: Permit
     node: Node
     connection: Connection
     sent: float
@@ -29,12 +28,19 @@ class _Request(NamedTuple):
 class Acceptance:
     def __init__(self, window: Window) -> None:
         self._window = window
-        self._requests: list[_Request] = []
+        self._requests: dict[Permit, _Request] = {}
         self._timer: asyncio.TimerHandle | None = None
 
     def add(self, permit: Permit, node: Node, connection: Connection, sent: float) -> None:
-        self._requests.append(_Request(permit, node, connection, sent))
+        self._requests[permit] = _Request(node, connection, sent)
         self._start_timer()
+
+    def discard(self, permit: Permit) -> None:
+        """Forgets a permit that has left, so that a prompt response costs no timer wakeup."""
+        self._requests.pop(permit, None)
+        if self._timer and not self._requests:
+            self._timer.cancel()
+            self._timer = None
 
     def _start_timer(self) -> None:
         if self._requests and not self._timer:
@@ -47,24 +53,22 @@ class Acceptance:
         # Without a queue in the window, the probes of the waiters suffice.
         if not self._window.has_queue():
             return
-        now = _clock.monotonic()
-        for node in {each.node for each in self._requests if now >= each.sent + _CHECK_INTERVAL}:
+        now, requests = _clock.monotonic(), self._requests.values()
+        for node in {each.node for each in requests if now >= each.sent + _CHECK_INTERVAL}:
             sample = node.delay.sample()
             # A congested node gets no more of these than of probes.
             if not sample or not sample.is_congested or now >= sample.ended + PROBE_SECONDS:
                 node.measure_delay().add_done_callback(lambda _: self._free_accepted())
 
     def _free_accepted(self) -> None:
-        for request in self._requests:
-            if not request.permit.has_left:
-                self._free_if_accepted(request)
-        self._requests = [each for each in self._requests if not each.permit.has_left]
-        if self._timer and not self._requests:  # The next ones get a whole interval, and no more.
-            self._timer.cancel()
-            self._timer = None
+        for permit, request in list(self._requests.items()):
+            if not permit.has_left:
+                self._free_if_accepted(permit, request)
+            if permit.has_left:
+                self.discard(permit)
 
-    def _free_if_accepted(self, request: _Request) -> None:
-        permit, node, connection, sent = request
+    def _free_if_accepted(self, permit: Permit, request: _Request) -> None:
+        node, connection, sent = request
         sample = node.delay.sample()
         later = sample if sample and sample.sent > sent else None
         if (later and not later.is_congested) or connection.progress.newest_work > sent:

@@ -41,7 +41,7 @@ from .v1.issuer_pb2_grpc import IssuerStub, TicketsStub
 _LATE_SECONDS = 1.0
 # That time passes in steps. A stall takes only one, and gRPC's thread can run between them.
 _LATE_STEPS = 10
-# A timer that is so late shows a stall, after which gRPC's thread gets this time to catch up.
+# A timer that is so late shows a stall, after which gRPC's thread gets a step to catch up.
 _STALL_SECONDS = 0.02
 # How long gRPC's thread waits for the next call. A fork waits for this too.
 _IDLE_SECONDS = 0.02
@@ -276,7 +276,7 @@ def _extend(
     now = _clock.monotonic()
     rest = min(remaining(), deadline - now)
     if rest <= 0 and now > due + _STALL_SECONDS and stalls < _LATE_STEPS:
-        rest, stalls = _STALL_SECONDS, stalls + 1
+        rest, stalls = min(now - due, _LATE_SECONDS / _LATE_STEPS), stalls + 1
     if rest > 0:
         done.get_loop().call_at(now + rest, _extend, done, remaining, now + rest, deadline, stalls)
     else:

@@ -115,6 +115,8 @@ class Flow:
             self._congestion.latency, self._congestion.latency_at = now - sent, now
         if (permit := self._permit) and not permit.has_left:
             self._window.leave(permit, judge_duration(self._window, node, connection, sent))
+            if self.has_wait:
+                self._congestion.acceptance.discard(permit)
         self._permit = None
 
     def record_failure(self, error: AttemptError, began: float) -> None:
