@@ -139,7 +139,7 @@ step_login() {
 
 # Runs first migrations with a fenced login, and counts the updates that killed and frozen jobs lose with and without it.
 # Needs: tools, micromamba, Java, Node.js, Python
-# Django refuses the oldest PostgreSQL.
+# Django refuses the oldest PostgreSQL. Prisma's installation downloads its engine for migrations, which is not on npm.
 step_login_jobs() {
     login_tests "$newest_postgres" test_first_migration.py test_jobs.py -rP --show-capture stdout
 }

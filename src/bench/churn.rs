@@ -101,7 +101,7 @@ fn done_after(all: u32, round: u32, rounds: u32) -> u32 {
 }
 
 async fn cycles(settings: &Settings, fleet: &Fleet, round: u32) -> Result<(), BenchError> {
-    let prefix = format!("{}/cycle-{round}", settings.prefix);
+    let prefix = format!("{}-cycle-{round}", settings.prefix);
     let cycle = move |client: Client, number| {
         let names = LeaseNames::new(&prefix, number);
         async move {
@@ -122,7 +122,7 @@ async fn cycles(settings: &Settings, fleet: &Fleet, round: u32) -> Result<(), Be
 async fn watches(settings: &Settings, fleet: &Fleet, round: u32) -> Result<(), BenchError> {
     let prefix = settings.prefix.clone();
     let open = move |client: Client, number: u32| {
-        let mut watch = client.watch(WatchOptions::prefix(format!("{prefix}/watched-{number}/")));
+        let mut watch = client.watch(WatchOptions::prefix(format!("{prefix}-watched-{number}/")));
         async move {
             match watch.next().await {
                 Some(Ok(_)) => Ok(()),
@@ -146,7 +146,7 @@ async fn waits(settings: &Settings, fleet: &Fleet, round: u32) -> Result<(), Ben
     if count == 0 {
         return Ok(());
     }
-    let prefix = format!("{}/waited", settings.prefix);
+    let prefix = format!("{}-waited", settings.prefix);
     let blocked = LeaseNames::new(&prefix, 0)?;
     let client = fleet.client.clone();
     let ttl = Ttl::try_from(WAIT).unwrap_or_default();

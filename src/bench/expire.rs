@@ -82,7 +82,7 @@ struct EndCounts {
 /// Acquires leases on all streams of `fleet`, and lets them expire together.
 pub async fn run(settings: &Settings, fleet: &Fleet) -> Result<ExpireReport, BenchError> {
     let client = fleet.client.clone();
-    let prefix = format!("{}/due", settings.prefix);
+    let prefix = format!("{}-due", settings.prefix);
     let setup_ttl = Ttl::from_ms(SETUP_TTL_MS).unwrap_or_default();
     let leases = fleet
         .acquire_leases(&prefix, settings.leases, setup_ttl)
@@ -210,7 +210,7 @@ fn start_background_load(
         concurrency,
         resources: concurrency,
         ttl: settings.ttl,
-        prefix: format!("{}/{}", settings.prefix, operation.as_str()),
+        prefix: format!("{}-{}", settings.prefix, operation.as_str()),
     };
     let stats = Arc::new(Mutex::new(Stats::new(operation)));
     let workers = load::start(&load, &fleet.client, window, &stats)?;

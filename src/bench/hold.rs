@@ -97,7 +97,7 @@ pub async fn run(
 
 /// Acquires all leases. The client library renews them in the background.
 async fn hold_all(settings: &Settings, fleet: &Fleet) -> Result<Vec<HeldLock>, BenchError> {
-    let (prefix, ttl) = (format!("{}/held", settings.prefix), settings.ttl);
+    let (prefix, ttl) = (format!("{}-held", settings.prefix), settings.ttl);
     let hold = move |client: Client, number| {
         let names = LeaseNames::new(&prefix, number);
         async move {
@@ -155,7 +155,7 @@ async fn measure_acquires(
         concurrency: settings.concurrency,
         resources: settings.concurrency,
         ttl: Ttl::default(),
-        prefix: format!("{}/beside", settings.prefix),
+        prefix: format!("{}-beside", settings.prefix),
     };
     let stats = Arc::new(Mutex::new(Stats::new(load.operation)));
     let warm_up = settings.beside / 10;

@@ -216,15 +216,15 @@ async fn each_scenario_of_bench_needs_only_the_right_that_the_page_names() {
         ),
         (
             "hold",
-            "--leases 10 --streams 2 --duration 2s --beside 1s --concurrency 1",
+            "--prefix bench/x --leases 10 --streams 2 --duration 2s --beside 1s --concurrency 1",
         ),
         (
             "expire",
-            "--leases 10 --streams 1 --ttl 1s --renewers 1 --acquirers 1",
+            "--prefix bench/x --leases 10 --streams 1 --ttl 1s --renewers 1 --acquirers 1",
         ),
         (
             "churn",
-            "--cycles 4 --watches 2 --waits 2 --rounds 1 --streams 1 --metrics node-1.example.org:7300",
+            "--prefix bench/x --cycles 4 --watches 2 --waits 2 --rounds 1 --streams 1 --metrics node-1.example.org:7300",
         ),
     ];
     let list = "fencepost bench --help | sed -n '/^Scenarios:/,/^$/p' | grep -oP '^  \\K[a-z-]+' | grep -vx help";
