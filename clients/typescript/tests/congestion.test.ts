@@ -87,14 +87,14 @@ async function virtualCluster(t: TestContext, size = 1, options: ClientOptions =
     sentCount: (method: string) => sent.filter((name) => name === method).length,
     collapse: () => window.leave(window.tryEnter("immediate")!, "timeout"),
     /** Makes the responses of these methods wait in `queue`. */
-    enqueue(...methods: { usually: (request: never) => unknown }[]) {
+    enqueue: (...methods: { usually: (request: never) => unknown }[]) => {
       for (const method of methods) {
         const { usually } = method;
         method.usually = (request) => new Promise<void>((resolve) => queue.push(resolve)).then(() => usually(request));
       }
     },
     /** Answers `count` calls every `ms`, until `work` has ended. Returns the length of the queue in each round. */
-    async serve(work: Promise<unknown>, count: number, ms: number) {
+    serve: async (work: Promise<unknown>, count: number, ms: number) => {
       const lengths: number[] = [];
       let hasEnded = false;
       const end = () => (hasEnded = true);

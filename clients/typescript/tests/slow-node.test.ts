@@ -11,7 +11,7 @@ import { Node } from "../src/node.js";
 import { ReconnectPause } from "../src/reconnect-pause.js";
 import { RETRIES_MAX, RetryBudget } from "../src/retry-budget.js";
 import { Router } from "../src/router.js";
-import { delayed, failure, fakeCluster, granted, noResponse, outcome, recall, TOKEN, TTL_MS } from "./fake-cluster.js";
+import { failure, fakeCluster, granted, noResponse, outcome, recall, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, steppable, stopped, until } from "./support.js";
 
 /** An import would make a copy, in which `sleep` cannot be replaced. */
