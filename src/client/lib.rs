@@ -50,6 +50,9 @@
 //! one, and avoids the failed node for a while, longer after each further failure. A client that was connected to
 //! an isolated member therefore succeeds within two attempts.
 //!
+//! A congestion window keeps the calls that a busy cluster cannot serve yet in the client, where they do not time out.
+//! Renewals bypass it, and releases do not wait behind new requests.
+//!
 //! One endpoint is enough while its node answers: the client learns the addresses of all members from it, and
 //! [follows them](Options::follow_members) when machines are replaced. Name several, so that a new client also finds the
 //! cluster when one of them has failed.

@@ -6,6 +6,7 @@
 )]
 
 mod cancellation;
+mod congestion;
 mod deadlines;
 mod discovery;
 mod effects;

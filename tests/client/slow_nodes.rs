@@ -22,15 +22,15 @@ use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire_grant, waiting_request};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A client of a leader and a follower, which both answer all calls at first.
-struct Setup {
-    leader: FakeNode,
-    follower: FakeNode,
-    clock: Arc<ManualClock>,
-    client: Client,
+pub(super) struct Setup {
+    pub(super) leader: FakeNode,
+    pub(super) follower: FakeNode,
+    pub(super) clock: Arc<ManualClock>,
+    pub(super) client: Client,
 }
 
 impl Setup {
-    async fn new() -> Self {
+    pub(super) async fn new() -> Self {
         let setup = Self::with_options(Options::default()).await;
         use_stream(&setup.client, &setup.leader).await;
         setup
@@ -57,7 +57,13 @@ impl Setup {
     }
 
     /// The first `count` calls with this name take `duration` on the client's clock, and the leader then performs the action.
-    fn script(&self, name: &'static str, count: usize, duration: Duration, action: fn() -> Action) {
+    pub(super) fn script(
+        &self,
+        name: &'static str,
+        count: usize,
+        duration: Duration,
+        action: fn() -> Action,
+    ) {
         let clock = Arc::clone(&self.clock);
         let script = move |call, before| {
             if call != name || before >= count {
@@ -77,7 +83,7 @@ impl Setup {
     }
 
     /// The attempts at the leader and at the follower.
-    fn counts(&self, call: &str) -> (usize, usize) {
+    pub(super) fn counts(&self, call: &str) -> (usize, usize) {
         (self.leader.count(call), self.follower.count(call))
     }
 
@@ -86,7 +92,7 @@ impl Setup {
         leader.is_some_and(|leader| leader.as_str() == self.leader.address)
     }
 
-    fn spawn_acquires(&self, count: usize, wait: Duration) -> JoinSet<bool> {
+    pub(super) fn spawn_acquires(&self, count: usize, wait: Duration) -> JoinSet<bool> {
         let acquire = |_| {
             let (client, mut request) = (self.client.clone(), waiting_request(&self.client, wait));
             async move { client.acquire_with(&mut request).await.is_ok() }
@@ -123,7 +129,7 @@ async fn new_work_keeps_its_node_and_stream_while_other_calls_complete() {
             ((2, 0), (1, 1))
         );
         let last_timeout = setup.leader.timeouts().pop().flatten();
-        assert_eq!(last_timeout.unwrap(), "12000000u", "four times the first");
+        assert_eq!(last_timeout.unwrap(), "9995000u", "half of the rest");
     }
 }
 
@@ -174,31 +180,27 @@ async fn a_late_renewal_tries_the_next_node_and_moves_no_other_calls() {
 }
 
 #[tokio::test]
-async fn a_slow_node_gets_few_attempts_of_new_work_and_renewals_pass_them() {
-    for wait in [Duration::ZERO, LONG_TIMEOUT] {
-        let setup = Setup::new().await;
-        setup.script("acquire", 1, SHORT_TIMEOUT, || Action::Answer);
-        assert_eq!(setup.spawn_acquires(1, wait).join_all().await, [true]);
-        let grant = acquire_grant(&setup.client).await;
-        setup.script("acquire", usize::MAX, Duration::ZERO, || Action::NoAnswer);
-        let _calls = setup.spawn_acquires(1_000, Duration::ZERO);
-        wait_until("the limit is reached", || {
-            setup.leader.count("acquire") >= 2 + 128
-        })
-        .await;
-        setup.client.renew(&[grant.renewal()]).await.unwrap();
-        assert_eq!(setup.counts("acquire"), (2 + 128, 0));
-    }
-}
-
-#[tokio::test]
-async fn waiters_count_only_briefly_against_the_limit_at_a_slow_node() {
+async fn calls_return_to_a_leader_that_answers_its_status_late() {
     let setup = Setup::new().await;
-    setup.script("acquire", 1, SHORT_TIMEOUT, || Action::Answer);
+    let clock = Arc::clone(&setup.clock);
+    let script = move |call, before| match (call, before) {
+        ("acquire", 0) => Action::NoAnswer,
+        ("status", _) => {
+            clock.advance(SECOND / 5);
+            Action::Answer
+        }
+        _ => Action::Answer,
+    };
+    setup
+        .leader
+        .configure(|node| node.script = Box::new(script));
     acquire_grant(&setup.client).await;
-    setup.script("acquire", usize::MAX, Duration::ZERO, || Action::Wait);
-    let _waits = setup.spawn_acquires(200, 100 * LONG_TIMEOUT);
-    wait_until("all requests wait", || setup.leader.count("acquire") > 200).await;
+    // On the client's clock, the time for which it avoids a failed node does not end.
+    eventually("the leader gets a call again", TIMEOUT, async || {
+        acquire_grant(&setup.client).await;
+        (setup.leader.count("acquire") > 1).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

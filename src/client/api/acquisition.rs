@@ -115,13 +115,13 @@ impl Client {
         request: &mut AcquireRequest,
     ) -> Result<AcquireOutcome, Error> {
         loop {
-            self.state.verify(attempts).await?;
-            if request.key.asked_at.is_none() {
-                request.key.asked_at = self.with_cluster(KnownCluster::asked_at);
-            }
             let answer = self
                 .state
                 .call::<Acquire>(attempts, |now| {
+                    // Only now, because it could become too old while the call waits for the congestion window.
+                    if request.key.asked_at.is_none() {
+                        request.key.asked_at = self.with_cluster(KnownCluster::asked_at);
+                    }
                     request.count_send(now);
                     request.to_message()
                 })

@@ -36,6 +36,9 @@ impl Client {
         let cleanup = &self.state.cleanup;
         let emptied = cleanup.emptied.notified();
         let wait = cleanup.queue().final_wait(self.now());
+        if wait.is_some() {
+            self.state.view().window.open(self.now());
+        }
         if let Some(wait) = wait
             && tokio::time::timeout(wait, emptied).await.is_err()
         {

@@ -20,6 +20,7 @@ use crate::call::state::ClientState;
 use crate::leases::renewer_state::Renewer;
 use crate::routing::known_cluster::KnownCluster;
 use crate::routing::router::Router;
+use crate::routing::window::Lane;
 use crate::transport::connections::{Connections, Connector, TCP_CONNECTOR};
 use crate::transport::method::Method;
 
@@ -30,6 +31,8 @@ pub struct Client {
     pub(crate) renewer: Arc<Renewer>,
     /// The timeout of calls. The clone in a hold may have another one than the options.
     pub(crate) timeout: Duration,
+    /// Set in the clone that makes the further calls of a hold.
+    has_begun: bool,
 }
 
 /// The clock, the random numbers and the network that a client uses. A simulation provides its own.
@@ -125,6 +128,7 @@ impl Client {
         }
         Ok(Self {
             timeout: state.options.timeout,
+            has_begun: false,
             state: Arc::new(state),
             renewer: Arc::default(),
         })
@@ -165,7 +169,24 @@ impl Client {
     }
 
     pub(crate) fn attempts<M: Method>(&self) -> Attempts {
-        self.state.attempts_for::<M>(self.timeout)
+        self.attempts_with_timeout::<M>(self.timeout)
+    }
+
+    fn attempts_with_timeout<M: Method>(&self, timeout: Duration) -> Attempts {
+        let attempts = self.state.attempts_for::<M>(timeout);
+        match attempts.lane() {
+            Some(Lane::New) if self.has_begun => attempts.with_lane(Some(Lane::Begun)),
+            _ => attempts,
+        }
+    }
+
+    /// A clone for the further calls of a hold. They pass new work in the congestion window, so that a hold which has begun
+    /// also ends. Polls must not use it, because they could starve new holds.
+    pub(crate) fn continuing(&self) -> Self {
+        Self {
+            has_begun: true,
+            ..self.clone()
+        }
     }
 
     pub(crate) fn with_cluster<T>(&self, read: impl FnOnce(&KnownCluster) -> T) -> Option<T> {
@@ -188,7 +209,7 @@ impl Client {
         request: M::Request,
         decode: impl FnOnce(M::Response) -> Result<T, DecodeError>,
     ) -> Result<T, Error> {
-        let mut attempts = self.state.attempts_for::<M>(timeout);
+        let mut attempts = self.attempts_with_timeout::<M>(timeout);
         let prepare = |_| request.clone();
         let answer = self.state.call::<M>(&mut attempts, prepare).await?;
         decode(answer.response).map_err(|error| self.bad_answer(&attempts, error))

@@ -15,6 +15,7 @@ use crate::base::error::Error;
 use crate::base::outcome::{ReleaseOutcome, RenewOutcome, Renewal};
 use crate::call::attempts::Attempts;
 use crate::call::retry::Answer;
+use crate::routing::window::Lane;
 use crate::transport::method::{Release, Renew};
 
 impl Client {
@@ -67,7 +68,8 @@ impl Client {
         end: BootInstant,
         timeout: Duration,
     ) -> Result<RenewOutcome, Error> {
-        let mut attempts = self.state.attempts_for::<Renew>(timeout);
+        let attempts = self.state.attempts_for::<Renew>(timeout);
+        let mut attempts = attempts.with_lane(Some(Lane::Cleanup));
         let request = |now| {
             let rest = u64::try_from(end.since(now).as_nanos().div_ceil(1_000_000));
             let ttl_ms = rest.unwrap_or(u64::MAX).clamp(TTL_MS_MIN, TTL_MS_MAX);

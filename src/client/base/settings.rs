@@ -83,6 +83,9 @@ impl Default for Options {
 impl Options {
     /// The timeout of a call, including all retries and any election in between. The default is 10 s, the
     /// minimum 1 ms.
+    ///
+    /// If the client has more calls than the cluster can serve, it keeps them in a queue. The time there does not count
+    /// as long as other calls complete, so a large batch does not fail. For a strict limit, use `tokio::time::timeout`.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout.max(TIMEOUT_MIN);
@@ -94,8 +97,7 @@ impl Options {
     /// from the leader can delay a call by this time. Changes of the members or of the leader
     /// get at least half of [`timeout`](Self::timeout) instead.
     ///
-    /// While a node is slow but completes calls, new requests stay there, and their attempts get up to five times as long.
-    /// Renewals, releases and waiters do not.
+    /// While a node is slow but completes calls, attempts there get up to five times as long. Renewals do not.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout.max(TIMEOUT_MIN);

@@ -1,7 +1,8 @@
 //! Follows the members of the cluster, whose machines may all be replaced while a program runs.
 //!
-//! The first `Status` calls bring a list of the members, and a background task reads it again. That task changes nothing
-//! else: a node that has lost its cluster still answers `Status`, and must not look healthy because of it.
+//! The first `Status` calls bring a list of the members, and a background task reads it again. That task also measures the
+//! node's queueing delay, but changes nothing else: a node that has lost its cluster still answers `Status`,
+//! and must not look healthy because of it.
 //!
 //! A learned address has the TLS settings of the endpoints, and calls try it only after them. [`member_lists`] says
 //! when an endpoint is *outdated*.
@@ -12,7 +13,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost_proto::v1::{StatusRequest, StatusResponse};
+use fencepost_proto::v1::StatusResponse;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -20,7 +21,6 @@ use super::state::ClientState;
 use crate::base::address::Address;
 use crate::base::clock::BootInstant;
 use crate::routing::member_lists::advertises;
-use crate::transport::method::{Method, ShowStatus};
 
 /// How often a client that is in use reads the members.
 pub(crate) const MEMBERS_INTERVAL: Duration = Duration::from_secs(60);
@@ -162,11 +162,11 @@ impl ClientState {
     /// Returns whether the node has a current list.
     async fn read_members_at(self: &Arc<Self>, address: &Address) -> bool {
         let timeout = self.options.attempt_timeout;
-        let status = ShowStatus::send(&self.connections, address, StatusRequest {}, timeout).await;
-        status.is_ok_and(|it| self.is_from_known_cluster(&it) && self.learn_members(address, &it))
+        let status = self.timed_status(address, timeout).await;
+        status.is_some_and(|status| self.learn_members(address, &status))
     }
 
-    fn is_from_known_cluster(&self, status: &StatusResponse) -> bool {
+    pub(super) fn is_from_known_cluster(&self, status: &StatusResponse) -> bool {
         let id = status.header.as_ref().map(|it| it.cluster_id.parse());
         matches!((id, &self.view().cluster), (Some(Ok(id)), Some(known)) if known.id == id)
     }

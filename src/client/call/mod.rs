@@ -5,11 +5,16 @@
 //! [`discovery`] checks that all endpoints belong to one cluster; [`members`] and [`recovery`] keep that knowledge
 //! current.
 //!
+//! An attempt first needs a [`permit`] from the congestion window. [`congestion`] runs its timer, and tells the window
+//! what its result means.
+//!
 //! [`state`] defines what all clones of a client share. The other modules here add its methods.
 
 pub(crate) mod attempts;
+mod congestion;
 mod discovery;
 pub(crate) mod members;
+mod permit;
 mod recovery;
 mod response;
 pub(crate) mod retry;

@@ -206,7 +206,8 @@ impl ClientState {
         }
         let mut view = self.view();
         // A stream may be stuck at a frozen node behind a load balancer, so its operations fail. Other calls stay.
-        if status.message() == SILENT && view.slow_nodes.is_excused(address, sent, now) {
+        let progress = &view.slow_nodes.node(address).progress;
+        if status.message() == SILENT && progress.is_completing_since(sent, now) {
             return excused_timeout(address, now.since(sent));
         }
         view.router.mark_unreachable(address, now);

@@ -6,28 +6,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::sync::SemaphorePermit;
 use tracing::warn;
 
 use super::attempts::{AttemptError, Attempts};
 use super::members::{MEMBERS_INTERVAL, MEMBERS_INTERVAL_MIN};
+use super::permit::Permit;
 use super::response;
 use super::state::ClientState;
 use crate::base::address::Address;
 use crate::base::backoff;
 use crate::base::clock::BootInstant;
 use crate::base::error::{Cause, Error, NextStep};
+use crate::routing::progress::{Completion, Timer};
 use crate::routing::router::Router;
-use crate::routing::slow_nodes::Pace;
+use crate::routing::window::Lane;
 use crate::transport::method::Method;
 use crate::transport::pipeline::OperationError;
 
 /// Two timers with the same duration that start together may fire this far apart.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
-
-/// An attempt that may wait in a queue counts against the limit at a slow node for this long. The client cannot tell
-/// whether it has reached the queue, or still waits for its turn at the node.
-const WAIT_COUNTED_FOR: Duration = Duration::from_millis(500);
 
 /// A response, and when the client sent the attempt that it belongs to.
 pub(crate) struct Answer<R> {
@@ -47,19 +44,27 @@ impl ClientState {
         attempts: &mut Attempts,
         mut prepare: impl FnMut(BootInstant) -> M::Request + Send,
     ) -> Result<Answer<M::Response>, Error> {
-        let mut room = None;
+        let (mut permit, mut scout) = (None, None);
         loop {
             self.verify(attempts).await?;
             if attempts.needs_budget() {
-                // This and the wait for room are rare, and should not enlarge the future of each call.
+                // This and the wait for a permit are rare, and should not enlarge the future of each call.
                 Box::pin(self.take_retry(attempts)).await?;
+            }
+            if let (None, Some(lane)) = (&permit, attempts.lane()) {
+                permit = self.try_permit(scout.as_ref().map_or(lane, |_| Lane::Immediate));
+                if permit.is_none() {
+                    permit = Some(Box::pin(self.wait_for_permit(lane, attempts)).await?);
+                    // Another cluster may have answered in the meantime.
+                    continue;
+                }
             }
             let sent = self.clock.now();
             if attempts.remaining(sent).is_zero() || !attempts.has_time_for_attempt(sent) {
                 return Err(self.timeout_error(attempts));
             }
-            let Some((address, pace)) = self.next_node(attempts, sent) else {
-                room = None;
+            let Some(address) = self.next_node(attempts, sent) else {
+                permit = None;
                 self.back_off(attempts).await?;
                 continue;
             };
@@ -67,43 +72,17 @@ impl ClientState {
                 Box::pin(self.confirm_cluster(address, attempts)).await?;
                 continue;
             }
-            if pace.is_slow && room.is_none() {
-                room = Box::pin(self.wait_for_room(attempts, address)).await;
-                continue;
-            }
-            let timeout =
-                attempts.next_timeout_above(pace.timeout, self.options.attempt_timeout, sent);
-            attempts.count += 1;
-            if attempts.count > 1 {
-                self.resends.fetch_add(1, Ordering::Relaxed);
-            }
-            attempts.is_in_flight = true;
-            let may_wait = !attempts.remaining_wait(sent).is_zero();
-            let response = tokio::select! {
-                biased;
-                response = self.send_once::<M>(&address, prepare(sent), timeout) => response,
-                never = self.while_waiting(&mut room), if may_wait => match never {},
+            let attempt = self.attempt::<M>(attempts, &address, prepare(sent), permit.take(), sent);
+            let error = match attempt.await {
+                Ok(response) => return Ok(Answer { response, sent }),
+                Err(error) => error,
             };
-            room = None;
-            attempts.is_in_flight = false;
-            match response {
-                Ok(response) => {
-                    let has_waited = may_wait && !M::is_immediate(&response);
-                    self.record_response::<M>(
-                        &address,
-                        sent,
-                        attempts.is_new_work() && !has_waited,
-                    );
-                    return Ok(Answer { response, sent });
-                }
-                Err(error) => {
-                    let now = self.clock.now();
-                    attempts.record_timing(&error, timeout, sent, now);
-                    self.record_failure(&address, &error, sent, now);
-                    if let Some(kind) = attempts.record_failure(address, error) {
-                        return Err(self.error(attempts, kind));
-                    }
-                }
+            let may_scout = attempts.is_new_work() && attempts.remaining_wait(sent).is_zero();
+            if may_scout && M::NEEDS_LEADER && scout.is_none() && self.is_timeout(&error, sent) {
+                scout = self.scout.try_acquire().ok();
+            }
+            if let Some(kind) = attempts.record_failure(address, error) {
+                return Err(self.error(attempts, kind));
             }
             if attempts.round.must_back_off() {
                 self.back_off(attempts).await?;
@@ -111,9 +90,69 @@ impl ClientState {
         }
     }
 
+    /// Sends `request` to `address` once, and records what the result says about the node and the cluster.
+    async fn attempt<M: Method>(
+        self: &Arc<Self>,
+        attempts: &mut Attempts,
+        address: &Address,
+        request: M::Request,
+        mut permit: Option<Permit<'_>>,
+        sent: BootInstant,
+    ) -> Result<M::Response, AttemptError> {
+        let admission = permit.as_ref().and_then(Permit::admission);
+        let (timer, limit) = self.plan_attempt(attempts, address, admission, sent);
+        attempts.count += 1;
+        if attempts.count > 1 {
+            self.resends.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(permit) = &mut permit {
+            permit.record_send(address, sent);
+        }
+        attempts.is_in_flight = true;
+        let may_wait = !attempts.remaining_wait(sent).is_zero();
+        let response = tokio::select! {
+            biased;
+            response = self.send_timed::<M>(address, request, timer, limit) => response,
+            never = self.while_waiting(&mut permit), if may_wait => match never {},
+        };
+        attempts.is_in_flight = false;
+        match &response {
+            Ok(response) => {
+                let has_waited = may_wait && !M::is_immediate(response);
+                self.record_response::<M>(address, response, sent, timer.is_urgent, has_waited);
+            }
+            Err(error) => {
+                let now = self.clock.now();
+                attempts.record_timing(error, timer.timeout, sent, now);
+                self.record_failure(address, error, now);
+            }
+        }
+        if let Some(permit) = &mut permit {
+            permit.leave(|| match &response {
+                Ok(_) => self.signal_of_completion(address, sent),
+                Err(error) => self.signal_of_failure(error, sent),
+            });
+        }
+        response
+    }
+
+    /// Returns whether an attempt that was `sent` has run out of time, at the client or at its node.
+    fn is_timeout(&self, error: &AttemptError, sent: BootInstant) -> bool {
+        let is_late = self.clock.now().since(sent) >= self.options.attempt_timeout / 2;
+        match error.cause {
+            Cause::NoAnswer { .. } => true,
+            _ => error.outcome_unknown && is_late,
+        }
+    }
+
     /// Waits until the budget has a retry, or the call is due for its last attempt.
     async fn take_retry(&self, attempts: &mut Attempts) -> Result<(), Error> {
+        let mut postponed_until = self.clock.now();
         loop {
+            // One timeout can hit more calls than the budget has retries. They then queue here as they would in the window.
+            if !attempts.round.is_overloaded() {
+                self.postpone_while_completing(attempts, &mut postponed_until);
+            }
             let now = self.clock.now();
             if attempts.remaining(now).is_zero() {
                 return Err(self.timeout_error(attempts));
@@ -132,26 +171,10 @@ impl ClientState {
         Ok(())
     }
 
-    /// Waits for room at the slow node `address`, for half of the call's remaining time. The call then lines up again.
-    /// Otherwise, each call in a long line would be sent just before its deadline, and the node would work in vain.
-    async fn wait_for_room(
-        &self,
-        attempts: &mut Attempts,
-        address: Address,
-    ) -> Option<SemaphorePermit<'_>> {
-        let waited = attempts.remaining(self.clock.now()) / 2;
-        let room = tokio::time::timeout(waited, self.slow_attempts.acquire()).await;
-        if room.is_err() && !attempts.has_cause() {
-            attempts.record_cause(Cause::NoAnswer { address, waited });
-        }
-        room.ok()?.ok()
-    }
-
     /// Runs during an attempt that may wait in a queue.
-    async fn while_waiting(self: &Arc<Self>, room: &mut Option<SemaphorePermit<'_>>) -> Infallible {
-        if room.is_some() {
-            tokio::time::sleep(WAIT_COUNTED_FOR).await;
-            *room = None;
+    async fn while_waiting(self: &Arc<Self>, permit: &mut Option<Permit<'_>>) -> Infallible {
+        if let Some(permit) = permit {
+            permit.leave_when_accepted().await;
         }
         self.follow_members_closely().await
     }
@@ -179,7 +202,7 @@ impl ClientState {
                 let now = self.clock.now();
                 self.connections.retire_stuck_streams(&address, patience);
                 let silence = self.timed_out(&address, patience, sent, now);
-                self.record_failed_renewal(&address, &silence, sent);
+                self.record_failed_renewal(&address, &silence);
                 attempts.record_failure(address.clone(), silence);
                 on_silence(self.timeout_error(attempts));
                 answer.await
@@ -187,11 +210,11 @@ impl ClientState {
         };
         match answer {
             Ok(response) => {
-                self.record_response::<M>(&address, sent, false);
+                self.record_response::<M>(&address, &response, sent, true, false);
                 Ok(Answer { response, sent })
             }
             Err(error) => {
-                self.record_failed_renewal(&address, &error, sent);
+                self.record_failed_renewal(&address, &error);
                 Err(match attempts.record_failure(address.clone(), error) {
                     Some(kind) => self.error(attempts, kind),
                     None => self.timeout_error(attempts),
@@ -200,18 +223,24 @@ impl ClientState {
         }
     }
 
-    /// `is_timed` if the duration of the attempt shows how slow the node is.
     fn record_response<M: Method>(
         self: &Arc<Self>,
         address: &Address,
+        response: &M::Response,
         sent: BootInstant,
-        is_timed: bool,
+        is_urgent: bool,
+        has_waited: bool,
     ) {
         if M::NEEDS_LEADER {
+            let call = Completion {
+                sent,
+                is_urgent,
+                has_waited,
+                node_id: M::header(response).map_or(0, |header| header.node_id),
+            };
             let now = self.clock.now();
-            let took = is_timed.then(|| now.since(sent));
             let mut view = self.view();
-            view.slow_nodes.record_completion(address, took, now);
+            view.slow_nodes.record_completion(address, call, now);
             view.retry_budget.refill();
         }
         self.refresh_members(MEMBERS_INTERVAL, sent);
@@ -220,35 +249,20 @@ impl ClientState {
         }
     }
 
-    /// Records a busy node, or reads the members if another node may help.
-    fn record_failure(
-        self: &Arc<Self>,
-        address: &Address,
-        error: &AttemptError,
-        sent: BootInstant,
-        now: BootInstant,
-    ) {
-        match error.next {
-            NextStep::Excused | NextStep::BackOff(_) => {
-                self.view()
-                    .slow_nodes
-                    .record_overload(address, now.since(sent), now);
-            }
-            NextStep::TryNextNode | NextStep::TrySameNode => {
-                self.refresh_members(MEMBERS_INTERVAL_MIN, now)
-            }
-            NextStep::Recalled | NextStep::Fail(_) => {}
+    /// Reads the members if another node may help. Measures the delay of a silent node, whose late answer would show that
+    /// it is only slow.
+    fn record_failure(self: &Arc<Self>, address: &Address, error: &AttemptError, now: BootInstant) {
+        if matches!(error.next, NextStep::TryNextNode | NextStep::TrySameNode) {
+            self.refresh_members(MEMBERS_INTERVAL_MIN, now);
+        }
+        if matches!(error.next, NextStep::TryNextNode) && error.outcome_unknown {
+            self.measure_delay(address);
         }
     }
 
-    fn record_failed_renewal(
-        self: &Arc<Self>,
-        address: &Address,
-        error: &AttemptError,
-        sent: BootInstant,
-    ) {
+    fn record_failed_renewal(self: &Arc<Self>, address: &Address, error: &AttemptError) {
         let now = self.clock.now();
-        self.record_failure(address, error, sent, now);
+        self.record_failure(address, error, now);
         let slow_nodes = &mut self.view().slow_nodes;
         match error.next {
             NextStep::Excused => slow_nodes.record_late_renewal(address, now),
@@ -259,9 +273,9 @@ impl ClientState {
         }
     }
 
-    /// The node for the next attempt, and the pace there. After a follower has reported overload, another node comes first.
-    /// After the leader has, a follower could only forward the call to it. But an urgent call leaves a leader that completes nothing.
-    fn next_node(&self, attempts: &mut Attempts, now: BootInstant) -> Option<(Address, Pace)> {
+    /// The node for the next attempt. After a follower has reported overload, another node comes first. After the leader
+    /// has, a follower could only forward the call to it. But an urgent call leaves a leader that completes nothing.
+    fn next_node(&self, attempts: &mut Attempts, now: BootInstant) -> Option<Address> {
         let recalled_by = attempts.round.take_recall();
         let view = self.view();
         let must_leave = |node: &&Address| {
@@ -269,13 +283,7 @@ impl ClientState {
                 || !(attempts.is_new_work() || view.slow_nodes.is_completing(node, now))
         };
         let avoided = attempts.round.overloaded_node().filter(must_leave);
-        let address = recalled_by
-            .or_else(|| next_avoiding(&view.router, attempts.round.tried(), avoided, now))?;
-        let pace = match attempts.is_new_work() {
-            true => view.slow_nodes.pace(&address, now),
-            false => Pace::default(),
-        };
-        Some((address, pace))
+        recalled_by.or_else(|| next_avoiding(&view.router, attempts.round.tried(), avoided, now))
     }
 
     fn next_node_for_renewal(&self, now: BootInstant) -> Option<Address> {
@@ -288,14 +296,35 @@ impl ClientState {
         )
     }
 
+    /// Sends `request` with a fixed timeout.
     pub(crate) async fn send_once<M: Method>(
         &self,
         address: &Address,
         request: M::Request,
         timeout: Duration,
     ) -> Result<M::Response, AttemptError> {
-        let sent_at = self.clock.now();
-        let answer = M::send(&self.connections, address, request, timeout).await;
+        let timer = Timer {
+            sent: self.clock.now(),
+            timeout,
+            silence_max: timeout,
+            is_urgent: M::IS_URGENT,
+        };
+        self.send_timed::<M>(address, request, timer, timeout).await
+    }
+
+    /// Sends `request`, and waits for its response until `timer` expires, but at most for `limit`.
+    async fn send_timed<M: Method>(
+        &self,
+        address: &Address,
+        request: M::Request,
+        timer: Timer,
+        limit: Duration,
+    ) -> Result<M::Response, AttemptError> {
+        let (sent_at, mut waited) = (timer.sent, Duration::ZERO);
+        let answer = {
+            let expiry = pin!(self.run_timer(address, timer, limit, &mut waited));
+            M::send_until(&self.connections, address, request, limit, expiry).await
+        };
         let now = self.clock.now();
         let (mut error, sent) = match answer {
             Ok(response) => {
@@ -304,9 +333,9 @@ impl ClientState {
             }
             // tonic and the node have their own timers, which may fire before this one.
             Err(OperationError::Failed { status, sent })
-                if response::is_timeout(&status) && now.since(sent_at) + TIMER_SLACK >= timeout =>
+                if response::is_timeout(&status) && now.since(sent_at) + TIMER_SLACK >= limit =>
             {
-                (self.timed_out(address, timeout, sent_at, now), sent)
+                (self.timed_out(address, limit, sent_at, now), sent)
             }
             Err(OperationError::Failed { status, sent })
                 if M::IS_OPTIONAL && self.lacks_call(&status) =>
@@ -321,7 +350,7 @@ impl ClientState {
                 (response::stream_cut(detail, address), sent)
             }
             Err(OperationError::TimedOut { sent }) => {
-                (self.timed_out(address, timeout, sent_at, now), sent)
+                (self.timed_out(address, waited, sent_at, now), sent)
             }
         };
         // A request that was never sent had no effect.
@@ -343,7 +372,7 @@ impl ClientState {
         Ok(())
     }
 
-    fn warn_if_due(&self, attempts: &mut Attempts, now: BootInstant) {
+    pub(super) fn warn_if_due(&self, attempts: &mut Attempts, now: BootInstant) {
         if attempts.is_warning_due(now, self.options.timeout) {
             let error = self.timeout_error(attempts);
             self.log.write(move || {

@@ -22,12 +22,9 @@ use crate::routing::member_lists::MemberLists;
 use crate::routing::retry_budget::RetryBudget;
 use crate::routing::router::Router;
 use crate::routing::slow_nodes::SlowNodes;
+use crate::routing::window::{Lane, Window};
 use crate::transport::connections::Connections;
-use crate::transport::method::Method;
-
-/// The maximum number of attempts of new work at a slow node, for each connection. A late node hardly reads a connection on
-/// which about 256 calls wait for their turn, and renewals would wait behind the others.
-const SLOW_ATTEMPTS_MAX: usize = 128;
+use crate::transport::method::{Method, Renew};
 
 /// How many watches of semaphores and shared locks one client keeps. By default, a node allows 1,000 watches for all
 /// clients together.
@@ -53,8 +50,9 @@ pub(crate) struct ClientState {
     pub(crate) shared_lock_warnings: SharedLockWarnings,
     /// Has a permit for each further watch of a semaphore or a shared lock.
     pub(crate) slot_watches: Semaphore,
-    /// Has a permit for each further attempt of new work at a slow node.
-    pub(crate) slow_attempts: Semaphore,
+    /// The call that has this one permit is the *scout*: after a timeout, its retries do not wait for the window. Its
+    /// backoff finds the next node, or the timeout that a slow cluster needs. Calls that take turns would be too slow at that.
+    pub(crate) scout: Semaphore,
     pub(crate) log: Log,
     /// `None` without a listener.
     pub(crate) events: Option<Arc<EventQueue>>,
@@ -76,6 +74,7 @@ pub(crate) struct ClusterView {
     pub(crate) member_lists: MemberLists,
     pub(crate) slow_nodes: SlowNodes,
     pub(crate) retry_budget: RetryBudget,
+    pub(crate) window: Window,
 }
 
 /// Makes all tasks of a client share their reads.
@@ -102,13 +101,14 @@ impl ClientState {
         router: Router,
         events: Option<Arc<EventQueue>>,
     ) -> Self {
+        let window = Window::new(options.connections);
         let slow_nodes = SlowNodes::new(options.attempt_timeout);
         Self {
             cleanup: Cleanup::new(options.timeout),
             slot_callers: SlotCallers::default(),
             shared_lock_warnings: SharedLockWarnings::default(),
             slot_watches: Semaphore::new(SLOT_WATCHES_MAX),
-            slow_attempts: Semaphore::new(SLOW_ATTEMPTS_MAX * options.connections),
+            scout: Semaphore::new(1),
             log: Log::default(),
             options,
             clock,
@@ -131,6 +131,7 @@ impl ClientState {
                 member_lists: MemberLists::default(),
                 slow_nodes,
                 retry_budget: RetryBudget::new(),
+                window,
             }),
         }
     }
@@ -148,8 +149,14 @@ impl ClientState {
     }
 
     pub(crate) fn attempts_for<M: Method>(&self, timeout: Duration) -> Attempts {
+        let lane = match M::IS_URGENT {
+            true => Lane::Cleanup,
+            false => Lane::New,
+        };
+        let needs_permit = M::NEEDS_LEADER && M::NAME != Renew::NAME;
         Attempts::new(M::NAME, M::RETRY_POLICY, self.clock.now(), timeout)
             .with_new_work(!M::IS_URGENT)
+            .with_lane(needs_permit.then_some(lane))
     }
 
     /// The attempts of an inner call that shares the deadline and the urgency of `attempts`.
@@ -157,6 +164,7 @@ impl ClientState {
         let now = self.clock.now();
         Attempts::new(M::NAME, M::RETRY_POLICY, now, attempts.remaining(now))
             .with_new_work(attempts.is_new_work())
+            .with_lane(attempts.lane())
     }
 
     pub(crate) fn error(&self, attempts: &Attempts, kind: ErrorKind) -> Error {

@@ -156,7 +156,10 @@ impl HoldAll {
         let (start, mut granted) = (self.client.now(), VecDeque::new());
         for (index, resource) in self.resources.iter().enumerate() {
             let pending = PendingHold::new(&self.client, resource, || start);
-            let mut hold = self.hold(&self.client, resource);
+            let mut hold = match index {
+                0 => self.hold(&self.client, resource),
+                _ => self.hold(&self.client.continuing(), resource),
+            };
             let acquire = async {
                 if index == 1 && self.may_try_together(start) {
                     granted = self.try_together(&holder, start).await?;
@@ -210,7 +213,7 @@ impl HoldAll {
         start: BootInstant,
     ) -> Result<Option<HeldLock>, HoldError> {
         // The call outlasts an outage for as long as a waiting one would.
-        let mut patient = self.client.clone();
+        let mut patient = self.client.continuing();
         patient.set_timeout(self.client.timeout.saturating_add(self.remaining(start)));
         match self.hold(&patient, resource).acquire(holder).await {
             Ok(mut lock) => {

@@ -274,7 +274,7 @@ impl SlotSearch {
         Err(refusal.expect("a semaphore has at least one slot"))
     }
 
-    /// Tries the lowest spare slot, and random ones after it has lost a race.
+    /// Tries the lowest spare slot, and random ones after it has lost a race or while the client is congested.
     async fn try_on_arrival(&self, caller: &SlotCaller<'_>) -> Result<Option<HeldLock>, HoldError> {
         for lost in 0..ARRIVAL_TRIES {
             let is_crowded = caller.searching() > RACERS_PER_SLOT_MAX * self.request.slots;
@@ -289,9 +289,11 @@ impl SlotSearch {
             if spare.is_empty() {
                 break;
             }
+            // The longer a call takes, the more callers race for the lowest slot.
+            let state = &self.client().state;
             let index = match lost {
-                0 => 0,
-                _ => self.client().state.rng.below(spare.len()),
+                0 if !state.view().window.has_queue() => 0,
+                _ => state.rng.below(spare.len()),
             };
             if let Some(slot) = self.try_slots(&spare[index..=index]).await? {
                 return Ok(Some(slot));
@@ -487,7 +489,8 @@ impl SlotSearch {
         let semaphore = &self.request.hold;
         let name = format!("{}{INFIX}{part}", semaphore.resource.as_str());
         let resource = ResourceName::new(name).expect("the name leaves room for its longest part");
-        semaphore.client.hold(&resource).ttl(semaphore.lease())
+        let client = semaphore.client.continuing();
+        client.hold(&resource).ttl(semaphore.lease())
     }
 
     fn left(&self, how: LeftHow) -> HoldError {

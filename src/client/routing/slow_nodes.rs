@@ -5,113 +5,118 @@
 //! leader. Pings, probes and `Status` prove nothing, because a node that is cut off answers them too.
 //!
 //! *Urgent* calls keep or return what the client has: renewals, releases, withdrawals, and the retries of a waiter. They try
-//! the next node after any timeout. All other calls are *new work*. That stays at a slow node, gets longer timeouts there,
-//! and pays for its retries from the [budget](crate::routing::retry_budget).
+//! the next node after any timeout. All other calls are *new work*. That stays at a slow node, and pays for its retries from
+//! the [budget](crate::routing::retry_budget).
+//!
+//! The client has two estimates for each node: its [progress](super::progress), and its
+//! [queueing delay](super::queueing_delay).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::progress::{Completion, Progress, SLOW_FACTOR};
+use super::queueing_delay::QueueingDelay;
 use super::router::{REMEMBERED_MAX, UNREACHABLE_FOR};
 use crate::base::address::Address;
 use crate::base::clock::BootInstant;
-use crate::transport::pipeline::excuses;
 
-/// How long the duration of an attempt determines the timeouts at its node.
-const REMEMBERED_FOR: Duration = Duration::from_secs(10);
-
-/// An attempt of new work gets this multiple of the latest duration, up to a multiple of the usual timeout.
-const DURATION_FACTOR: u32 = 4;
+/// A slow node extends an attempt to at most this multiple of the usual timeout.
 const TIMEOUT_FACTOR_MAX: u32 = 5;
+
+/// The same for the silence during an urgent attempt. Others wait for the lock, also if the node is dead.
+const URGENT_FACTOR_MAX: u32 = 2;
+
+/// How long the duration of one call determines the timeout of the next.
+const LATENCY_REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
 pub(crate) struct SlowNodes {
     /// The usual timeout of an attempt.
     attempt_timeout: Duration,
+    /// When the latest call without a wait completed at any node, and how long it took. Slow commits make every node slow.
+    latency: Option<(BootInstant, Duration)>,
     nodes: BTreeMap<Address, Node>,
+    /// Stands for all addresses without an entry, and never changes.
+    unknown: Node,
     /// Where and when a renewal was last overdue at a node that completes calls.
     late_renewal: Option<(Address, BootInstant)>,
 }
 
 #[derive(Default)]
-struct Node {
-    completed_at: Option<BootInstant>,
-    /// When the latest attempt ended, and how long it took.
-    latest: Option<(BootInstant, Duration)>,
-    slow_until: Option<BootInstant>,
-}
-
-/// How to send new work to a node.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Pace {
-    /// The least timeout of an attempt.
-    pub(crate) timeout: Duration,
-    /// Recent attempts have needed half of the usual timeout.
-    pub(crate) is_slow: bool,
+pub(crate) struct Node {
+    pub(crate) progress: Progress,
+    pub(crate) delay: QueueingDelay,
 }
 
 impl SlowNodes {
     pub(crate) fn new(attempt_timeout: Duration) -> Self {
         Self {
             attempt_timeout,
+            latency: None,
             nodes: BTreeMap::new(),
+            unknown: Node::default(),
             late_renewal: None,
         }
     }
 
-    /// Records a completed call. It has a duration if it was new work that has not waited in a queue.
-    pub(crate) fn record_completion(
-        &mut self,
-        address: &Address,
-        took: Option<Duration>,
-        now: BootInstant,
-    ) {
-        self.update(address, |node| node.completed_at = Some(now));
-        if let Some(took) = took {
-            self.record_duration(address, took, now);
-        }
-    }
-
-    /// Records an attempt that has ended with an excused timeout, or that the node has refused because of its load.
-    pub(crate) fn record_overload(&mut self, address: &Address, took: Duration, now: BootInstant) {
-        self.record_duration(address, took.max(self.attempt_timeout), now);
-    }
-
-    fn record_duration(&mut self, address: &Address, took: Duration, now: BootInstant) {
-        let (took, is_slow) = (
-            took.min(self.timeout_max()),
-            took >= self.attempt_timeout / 2,
-        );
-        self.update(address, |node| {
-            node.latest = Some((now, took));
-            node.slow_until = node.slow_until.max(is_slow.then(|| now.plus(took)));
-        });
-    }
-
-    fn update(&mut self, address: &Address, change: impl FnOnce(&mut Node)) {
-        if let Some(node) = self.nodes.get_mut(address) {
-            return change(node);
-        }
-        if self.nodes.len() >= REMEMBERED_MAX {
-            self.nodes.clear();
-        }
-        change(self.nodes.entry(address.clone()).or_default());
-    }
-
-    fn timeout_max(&self) -> Duration {
+    /// The longest time that an attempt gets because its node is slow.
+    pub(crate) fn timeout_max(&self) -> Duration {
         self.attempt_timeout.saturating_mul(TIMEOUT_FACTOR_MAX)
     }
 
-    pub(crate) fn pace(&self, address: &Address, now: BootInstant) -> Pace {
-        let Some(node) = self.nodes.get(address) else {
-            return Pace::default();
-        };
-        let latest = node
-            .latest
-            .filter(|(at, _)| now.since(*at) < REMEMBERED_FOR);
-        let took = latest.map_or(Duration::ZERO, |(_, took)| took);
-        Pace {
-            timeout: took.saturating_mul(DURATION_FACTOR).min(self.timeout_max()),
-            is_slow: node.slow_until.is_some_and(|until| now < until),
+    /// The longest silence that a slow node gets during an attempt.
+    pub(crate) fn silence_max(&self, is_urgent: bool) -> Duration {
+        match is_urgent {
+            true => self.attempt_timeout.saturating_mul(URGENT_FACTOR_MAX),
+            false => self.timeout_max(),
         }
+    }
+
+    pub(crate) fn node(&self, address: &Address) -> &Node {
+        self.nodes.get(address).unwrap_or(&self.unknown)
+    }
+
+    pub(crate) fn node_mut(&mut self, address: &Address) -> &mut Node {
+        if self.nodes.len() >= REMEMBERED_MAX && !self.nodes.contains_key(address) {
+            self.nodes.clear();
+        }
+        self.nodes.entry(address.clone()).or_default()
+    }
+
+    pub(crate) fn record_completion(
+        &mut self,
+        address: &Address,
+        call: Completion,
+        now: BootInstant,
+    ) {
+        if !call.has_waited {
+            self.latency = Some((now, now.since(call.sent)));
+        }
+        let silence_max = self.timeout_max();
+        let node = self.node_mut(address);
+        node.progress.record(call, silence_max, now);
+        node.delay.record_call(call.sent, now);
+    }
+
+    /// The least timeout of an attempt at `address`, by the latest call and the node's queueing delay.
+    pub(crate) fn timeout_min(
+        &self,
+        address: &Address,
+        is_urgent: bool,
+        now: BootInstant,
+    ) -> Duration {
+        let latency = self
+            .latency
+            .filter(|(at, _)| now.since(*at) < LATENCY_REMEMBERED_FOR);
+        let took = latency.map_or(Duration::ZERO, |(_, took)| took);
+        let timeout = (took * 3 / 2).max(self.queueing_allowance(address, now));
+        timeout.min(self.silence_max(is_urgent))
+    }
+
+    /// The time to allow for the queue of a congested node, and otherwise zero.
+    pub(crate) fn queueing_allowance(&self, address: &Address, now: BootInstant) -> Duration {
+        let sample = self.node(address).delay.sample(now);
+        let congested = sample.filter(|sample| sample.is_congested);
+        congested.map_or(Duration::ZERO, |sample| sample.delay * SLOW_FACTOR)
     }
 
     /// Returns whether the timeout of an attempt that was `sent` to `address` is excused.
@@ -121,17 +126,16 @@ impl SlowNodes {
         sent: BootInstant,
         now: BootInstant,
     ) -> bool {
-        let completed_at = self.nodes.get(address).and_then(|node| node.completed_at);
-        completed_at.is_some_and(|at| excuses(at, sent, now))
+        self.node(address).progress.is_alive(sent, now)
     }
 
-    /// Returns whether the node has completed a call recently. A leader that is cut off fills up too, and completes none.
     pub(crate) fn is_completing(&self, address: &Address, now: BootInstant) -> bool {
-        self.is_excused(address, BootInstant::from_boot(Duration::ZERO), now)
+        self.node(address).progress.is_completing(now)
     }
 
-    /// A renewal is overdue at `address`, with an excuse, or was refused by a node that completes nothing. Each renewal is a call with one attempt, so the next one learns
-    /// from [`avoided_by_renewals`](Self::avoided_by_renewals) that it must try another node.
+    /// A renewal is overdue at `address`, with an excuse, or was refused by a node that completes nothing. Each renewal is a
+    /// call with one attempt, so the next one learns from [`avoided_by_renewals`](Self::avoided_by_renewals) that it must try
+    /// another node.
     pub(crate) fn record_late_renewal(&mut self, address: &Address, now: BootInstant) {
         self.late_renewal = Some((address.clone(), now));
     }
@@ -140,7 +144,7 @@ impl SlowNodes {
     pub(crate) fn record_failed_renewal(&mut self, address: &Address, now: BootInstant) {
         if let Some((late, at)) = &self.late_renewal
             && late != address
-            && self.is_excused(late, *at, now)
+            && self.node(late).progress.is_completing_since(*at, now)
         {
             self.late_renewal = None;
         }
@@ -170,27 +174,49 @@ mod tests {
         )
     }
 
-    #[test]
-    fn the_timeout_follows_the_latest_attempt_at_each_node_for_a_while() {
-        let (mut nodes, node, other) = setup();
-        for (took, timeout) in [(SECOND * 2, SECOND * 5), (SECOND / 10, SECOND * 4 / 10)] {
-            nodes.record_completion(&node, Some(took), at(0));
-            assert_eq!(nodes.pace(&node, at(9_999)).timeout, timeout);
-        }
-        nodes.record_overload(&node, Duration::ZERO, at(0));
-        nodes.record_completion(&node, None, at(0));
-        assert_eq!(nodes.pace(&node, at(0)).timeout, SECOND * 4);
-        assert_eq!(nodes.pace(&node, at(10_000)), Pace::default());
-        assert_eq!(nodes.pace(&other, at(0)), Pace::default());
+    fn complete(nodes: &mut SlowNodes, address: &Address, now: BootInstant) {
+        let call = Completion {
+            sent: now,
+            is_urgent: false,
+            has_waited: false,
+            node_id: 1,
+        };
+        nodes.record_completion(address, call, now);
     }
 
     #[test]
-    fn only_a_recent_completion_during_the_attempt_excuses_it() {
+    fn the_timeout_follows_the_queueing_delay_at_each_node_for_a_while() {
         let (mut nodes, node, other) = setup();
-        nodes.record_completion(&node, None, at(100));
+        complete(&mut nodes, &node, at(0));
+        for (sent, timeout) in [(0, SECOND * 5), (1_500, SECOND * 2)] {
+            let delay = &mut nodes.node_mut(&node).delay;
+            delay.record_status(at(sent), at(2_000));
+            assert_eq!(nodes.timeout_min(&node, false, at(5_999)), timeout);
+            assert_eq!(nodes.timeout_min(&node, true, at(5_999)), SECOND * 2);
+        }
+        assert_eq!(nodes.timeout_min(&node, false, at(6_000)), Duration::ZERO);
+        assert_eq!(nodes.timeout_min(&other, false, at(2_000)), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_slow_commit_lengthens_the_timeout_at_all_nodes_for_a_while() {
+        let (mut nodes, node, other) = setup();
+        let call = Completion {
+            sent: at(0),
+            is_urgent: false,
+            has_waited: false,
+            node_id: 1,
+        };
+        nodes.record_completion(&node, call, at(2_000));
+        assert_eq!(nodes.timeout_min(&other, false, at(11_999)), SECOND * 3);
+        assert_eq!(nodes.timeout_min(&other, false, at(12_000)), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_completion_excuses_timeouts_only_at_its_node() {
+        let (mut nodes, node, other) = setup();
+        complete(&mut nodes, &node, at(100));
         assert!(nodes.is_excused(&node, at(0), at(600)));
-        assert!(!nodes.is_excused(&node, at(0), at(601)));
-        assert!(!nodes.is_excused(&node, at(200), at(300)));
         assert!(!nodes.is_excused(&other, at(0), at(600)));
     }
 
@@ -201,7 +227,7 @@ mod tests {
         nodes.record_failed_renewal(&other, at(100));
         assert_eq!(nodes.avoided_by_renewals(at(100)), Some(&node));
         assert_eq!(nodes.avoided_by_renewals(at(2_000)), None);
-        nodes.record_completion(&node, None, at(200));
+        complete(&mut nodes, &node, at(200));
         nodes.record_failed_renewal(&other, at(300));
         assert_eq!(nodes.avoided_by_renewals(at(300)), None);
     }

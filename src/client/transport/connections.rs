@@ -143,6 +143,13 @@ impl Connections {
         }
     }
 
+    /// Gives the probes of the connections to `address` at least `timeout`, until the given time.
+    pub(crate) fn extend_probes(&self, address: &Address, timeout: Duration, until: BootInstant) {
+        for connection in &self.pool(address).connections {
+            connection.extend_probes(timeout, until);
+        }
+    }
+
     /// Gives further handshakes with `address` the same share of `timeout` as they have of the usual timeout of an attempt.
     pub(crate) fn fit_handshakes(&self, address: &Address, timeout: Duration) {
         if let Some(dialer) = &self.pool(address).dialer {

@@ -1,5 +1,6 @@
 //! The RPC methods, each with its retry policy.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use fencepost_proto::v1::pipeline_request::Operation;
@@ -8,11 +9,11 @@ use fencepost_proto::v1::{
     self, callers_client::CallersClient, cluster_client::ClusterClient, guard_client::GuardClient,
     locks_client::LocksClient, membership_client::MembershipClient, tickets_client::TicketsClient,
 };
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tonic::{Request, Status};
 
 use super::connections::Connections;
-use super::pipeline::{OperationClass, OperationError};
+use super::pipeline::{Expiry, OperationClass, OperationError};
 use crate::base::address::Address;
 
 /// What the client may do when the outcome of an attempt is unknown.
@@ -49,6 +50,17 @@ pub(crate) trait Method {
         address: &Address,
         request: Self::Request,
         limit: Duration,
+    ) -> impl Future<Output = Result<Self::Response, OperationError>> + Send {
+        async move { Self::send_until(connections, address, request, limit, pin!(sleep(limit))).await }
+    }
+
+    /// The same, but the attempt times out when `expiry` returns. The node gets `limit` as its deadline.
+    fn send_until(
+        connections: &Connections,
+        address: &Address,
+        request: Self::Request,
+        limit: Duration,
+        expiry: Expiry<'_>,
     ) -> impl Future<Output = Result<Self::Response, OperationError>> + Send;
 
     fn header(response: &Self::Response) -> Option<&v1::ResponseHeader>;
@@ -56,6 +68,15 @@ pub(crate) trait Method {
     /// Returns whether a request that could wait in a queue has certainly not done so.
     fn is_immediate(_: &Self::Response) -> bool {
         false
+    }
+}
+
+/// Returns the result of `call`, or `None` if `expiry` returns first.
+async fn until<T>(expiry: Expiry<'_>, call: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        result = call => Some(result),
+        () = expiry => None,
     }
 }
 
@@ -71,15 +92,16 @@ macro_rules! operations {
             const RETRY_POLICY: RetryPolicy = RetryPolicy::$policy;
             const IS_URGENT: bool = $urgent;
 
-            async fn send(
+            async fn send_until(
                 connections: &Connections,
                 address: &Address,
                 request: Self::Request,
                 limit: Duration,
+                expiry: Expiry<'_>,
             ) -> Result<Self::Response, OperationError> {
                 let class: fn(&Self::Request) -> OperationClass = $class;
                 let (class, operation) = (class(&request), Operation::$variant(request));
-                match connections.get(address).call(class, operation, limit).await? {
+                match connections.get(address).call(class, operation, limit, expiry).await? {
                     Answer::$variant(response) => Ok(response),
                     _ => Err(OperationError::failed(Status::internal("the response belongs to another operation"))),
                 }
@@ -120,11 +142,12 @@ impl Method for ResumeTicket {
     const RETRY_POLICY: RetryPolicy = RetryPolicy::Idempotent;
     const IS_OPTIONAL: bool = true;
 
-    async fn send(
+    async fn send_until(
         connections: &Connections,
         address: &Address,
         request: Self::Request,
         limit: Duration,
+        expiry: Expiry<'_>,
     ) -> Result<Self::Response, OperationError> {
         let mut request = Request::new(request);
         request.set_timeout(limit);
@@ -136,8 +159,8 @@ impl Method for ResumeTicket {
                 .resume(request)
                 .await
         };
-        let result = timeout(limit, call).await;
-        let response = result.map_err(|_| OperationError::TimedOut { sent })?;
+        let result = until(expiry, call).await;
+        let response = result.ok_or(OperationError::TimedOut { sent })?;
         Ok(response.map_err(OperationError::failed)?.into_inner())
     }
 
@@ -159,19 +182,20 @@ macro_rules! calls {
             const IS_OPTIONAL: bool = $optional;
             const NEEDS_LEADER: bool = $needs_leader;
 
-            async fn send(
+            async fn send_until(
                 connections: &Connections,
                 address: &Address,
                 request: Self::Request,
                 limit: Duration,
+                expiry: Expiry<'_>,
             ) -> Result<Self::Response, OperationError> {
                 let mut request = Request::new(request);
                 request.set_timeout(limit);
                 let mut client = $client::new(connections.channel(address));
-                match timeout(limit, client.$call(request)).await {
-                    Ok(Ok(response)) => Ok(response.into_inner()),
-                    Ok(Err(status)) => Err(OperationError::failed(status)),
-                    Err(_) => Err(OperationError::TimedOut { sent: true }),
+                match until(expiry, client.$call(request)).await {
+                    Some(Ok(response)) => Ok(response.into_inner()),
+                    Some(Err(status)) => Err(OperationError::failed(status)),
+                    None => Err(OperationError::TimedOut { sent: true }),
                 }
             }
 

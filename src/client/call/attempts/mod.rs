@@ -7,12 +7,14 @@
 //! |---|---|
 //! | [`timeouts`] | How long may the call and its next attempt take? |
 //! | [`round`] | Which nodes are left to try, and must the call back off first? |
+//! | [`priority`] | Is the next attempt urgent, and which lane of the congestion window does it use? |
 //! | [`retry_cost`] | Does the next attempt need the retry budget? |
 //! | [`causes`] | Which failure does the error report? |
 //! | [`outage_warning`] | Should a waiting call log that the cluster is down? |
 
 mod causes;
 mod outage_warning;
+mod priority;
 mod retry_cost;
 mod round;
 mod timeouts;
@@ -21,6 +23,7 @@ use std::time::Duration;
 
 use self::causes::Causes;
 use self::outage_warning::OutageWarning;
+use self::priority::Priority;
 use self::retry_cost::RetryCost;
 use self::round::{NodeStatus, Round};
 use self::timeouts::Timeouts;
@@ -28,6 +31,7 @@ use crate::base::address::Address;
 use crate::base::backoff::BackoffReason;
 use crate::base::clock::BootInstant;
 use crate::base::error::{Cause, Error, ErrorKind, NextStep};
+use crate::routing::window::Lane;
 use crate::transport::method::RetryPolicy;
 
 /// A healthy node may end a waiting call of this age, to see whether its process still runs.
@@ -48,8 +52,6 @@ pub(crate) struct AttemptError {
 pub(crate) struct Attempts {
     pub(crate) operation: &'static str,
     retry_policy: RetryPolicy,
-    /// Fixed before the first attempt. [`is_new_work`](Self::is_new_work) says whether it still applies.
-    began_as_new_work: bool,
     /// The number of attempts that have begun, including one in flight. It only grows.
     pub(crate) count: u32,
     /// An attempt of the retry loop waits for its response. This stays set if the future of the call is dropped meanwhile.
@@ -59,6 +61,7 @@ pub(crate) struct Attempts {
     pub(crate) outcome_unknown: bool,
     timeouts: Timeouts,
     pub(crate) round: Round,
+    priority: Priority,
     retry_cost: RetryCost,
     causes: Causes,
     outage_warning: OutageWarning,
@@ -74,12 +77,12 @@ impl Attempts {
         Self {
             operation,
             retry_policy,
-            began_as_new_work: false,
             count: 0,
             is_in_flight: false,
             outcome_unknown: false,
             timeouts: Timeouts::new(now, timeout),
             round: Round::default(),
+            priority: Priority::default(),
             retry_cost: RetryCost::default(),
             causes: Causes::default(),
             outage_warning: OutageWarning::new(now),
@@ -99,14 +102,29 @@ impl Attempts {
     }
 
     pub(crate) fn with_new_work(mut self, is_new_work: bool) -> Self {
-        self.began_as_new_work = is_new_work;
+        self.priority.began_as_new_work = is_new_work;
         self
+    }
+
+    /// Sets the lane of the first attempt. Without one, the call bypasses the congestion window.
+    pub(crate) fn with_lane(mut self, lane: Option<Lane>) -> Self {
+        self.priority.first_lane = lane;
+        self
+    }
+
+    fn may_have_queued(&self) -> bool {
+        self.timeouts.has_wait() && self.outcome_unknown
+    }
+
+    /// The lane of the next attempt.
+    pub(crate) fn lane(&self) -> Option<Lane> {
+        self.priority.lane(self.may_have_queued(), self.count > 0)
     }
 
     /// Returns whether the next attempt is [new work](crate::routing::slow_nodes). A request that may be in a queue is
     /// urgent.
     pub(crate) fn is_new_work(&self) -> bool {
-        self.began_as_new_work && !(self.timeouts.has_wait() && self.outcome_unknown)
+        self.priority.is_new_work(self.may_have_queued())
     }
 
     pub(crate) fn is_write(&self) -> bool {
@@ -119,6 +137,18 @@ impl Attempts {
 
     pub(crate) fn remaining(&self, now: BootInstant) -> Duration {
         self.timeouts.remaining(now)
+    }
+
+    /// Moves the deadline, because the call has waited in the client while other calls completed.
+    pub(crate) fn postpone(&mut self, by: Duration) {
+        self.timeouts.postpone(by);
+    }
+
+    /// Moves the end of the wait, which begins only when the request reaches the cluster.
+    pub(crate) fn postpone_wait(&mut self, by: Duration) {
+        if !self.may_have_queued() {
+            self.timeouts.postpone_wait(by);
+        }
     }
 
     /// Returns whether another attempt is useful. One that cannot be answered in time would only turn "nothing
@@ -172,6 +202,8 @@ impl Attempts {
         if is_reported && error.outcome_unknown && now.since(sent) >= timeout / 2 {
             self.timeouts.record_unanswered();
         }
+        let is_overload = matches!(error.next, NextStep::BackOff(_));
+        self.priority.record_failure(is_overload, now);
         self.outage_warning.record_failure(&error.cause, sent, now);
         self.retry_cost
             .record_failure(error, self.timeouts.has_wait(), now);

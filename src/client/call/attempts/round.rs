@@ -65,7 +65,7 @@ impl Round {
     }
 
     /// Returns whether the latest failure was overload.
-    pub(super) fn is_overloaded(&self) -> bool {
+    pub(crate) fn is_overloaded(&self) -> bool {
         self.was_overloaded || self.must_back_off()
     }
 

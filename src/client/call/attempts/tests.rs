@@ -218,6 +218,29 @@ fn a_request_that_may_be_in_a_queue_is_urgent() {
 }
 
 #[test]
+fn a_waiter_passes_the_window_until_refusals_have_cost_its_position() {
+    let mut attempts = attempts(RetryPolicy::Idempotent)
+        .with_new_work(true)
+        .with_lane(Some(Lane::New))
+        .with_wait(ROUND_TIME_MAX);
+    assert_eq!(attempts.lane(), Some(Lane::New));
+    for (second, outcome_unknown, next, lane) in [
+        (0, false, NextStep::TryNextNode, Lane::Begun),
+        (1, true, NextStep::TryNextNode, Lane::Immediate),
+        (2, false, NextStep::BackOff(None), Lane::Immediate),
+        (7, false, NextStep::BackOff(None), Lane::Begun),
+        (8, true, NextStep::Recalled, Lane::Immediate),
+    ] {
+        let error = attempt_error(outcome_unknown, next);
+        let now = START.plus(Duration::from_secs(second));
+        attempts.count += 1;
+        attempts.record_timing(&error, Duration::MAX, now, now);
+        attempts.record_failure(address(), error);
+        assert_eq!(attempts.lane(), Some(lane), "after {second} s");
+    }
+}
+
+#[test]
 fn a_call_makes_one_attempt_without_the_budget_a_second_before_its_deadline() {
     let (mut attempts, ms) = (attempts(RetryPolicy::Idempotent), Duration::from_millis);
     let pauses = [0, 8_900, 9_000, 9_000, 9_900]

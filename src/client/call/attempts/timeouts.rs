@@ -12,14 +12,17 @@ use crate::transport::method::RetryPolicy;
 /// How long a busy machine may need to answer one attempt.
 pub(super) const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(100);
 
-/// Invariant: `started <= wait_deadline <= deadline`. All three are fixed before the first attempt.
+/// Invariant: `started <= wait_deadline <= deadline`. Once the call has begun, only time in the queues of the
+/// client moves the two deadlines, and only forward.
 #[derive(Debug)]
 pub(super) struct Timeouts {
     started: BootInstant,
     /// When the wait in the queue ends. `None` if and only if the call has no wait.
     wait_deadline: Option<BootInstant>,
-    /// The start, plus the wait, plus the timeout of the call. No attempt lasts beyond it.
+    /// No attempt lasts beyond it.
     deadline: BootInstant,
+    /// The timeout of the call, plus its wait. It is fixed before the first attempt.
+    total: Duration,
     /// Limits the timeout before it is doubled. Only calls that retry at the usual pace use it.
     patience: Duration,
     /// The number of attempts that ran out of time. It never decreases, not even in a new round.
@@ -32,6 +35,7 @@ impl Timeouts {
             started: now,
             wait_deadline: None,
             deadline: now.plus(timeout),
+            total: timeout,
             patience: Duration::MAX,
             unanswered: 0,
         }
@@ -41,6 +45,7 @@ impl Timeouts {
     pub(super) fn add_wait(&mut self, wait: Duration) {
         // The cluster measures a wait on clocks that may run slow, and allows 0.2 % more.
         let limit = wait.saturating_add(wait / 256);
+        self.total = self.total.saturating_add(limit);
         self.deadline = self.deadline.plus(limit);
         self.wait_deadline = (!wait.is_zero()).then(|| self.started.plus(limit));
     }
@@ -67,13 +72,19 @@ impl Timeouts {
         self.deadline.since(now)
     }
 
-    fn total(&self) -> Duration {
-        self.deadline.since(self.started)
+    pub(super) fn postpone(&mut self, by: Duration) {
+        self.deadline = self.deadline.plus(by);
+    }
+
+    pub(super) fn postpone_wait(&mut self, by: Duration) {
+        if let Some(until) = &mut self.wait_deadline {
+            *until = until.plus(by).min(self.deadline);
+        }
     }
 
     /// Returns whether an attempt that begins now can be answered before the deadline.
     pub(super) fn has_time_for_response(&self, now: BootInstant) -> bool {
-        self.remaining(now) >= ATTEMPT_TIME_MIN.min(self.total() / 4)
+        self.remaining(now) >= ATTEMPT_TIME_MIN.min(self.total / 4)
     }
 
     /// The timeout of the next attempt at a node that may need `minimum`, in addition to any wait.
@@ -88,7 +99,7 @@ impl Timeouts {
         let first = match retry_policy {
             // This call cannot be retried after a timeout, so a shorter one would gain nothing.
             RetryPolicy::Never => return remaining,
-            RetryPolicy::SlowIdempotent => attempt_timeout.max(self.total() / 2),
+            RetryPolicy::SlowIdempotent => attempt_timeout.max(self.total / 2),
             RetryPolicy::ReadOnly | RetryPolicy::Idempotent => attempt_timeout.min(self.patience),
         };
         let doubled = first.saturating_mul(1 << self.unanswered.min(10));

@@ -8,6 +8,7 @@ use fencepost_core::resource::ResourceName;
 use super::names::SLOTS;
 use super::request::{Side, SideRequest};
 use super::turn;
+use crate::api::Client;
 use crate::base::error::Error;
 use crate::base::outcome::LiveGrant;
 use crate::hold::reads::retry_until;
@@ -75,12 +76,14 @@ impl SideRequest {
     /// Tries random slots, and then waits for one. After a failure it tries no other: the request may still be granted.
     async fn acquire_slot(&self) -> Result<HeldLock, HoldError> {
         let (mut free, mut tries) = (Vec::<u32>::new(), 0);
+        let mut client = self.client().clone();
         loop {
-            let refusal = match self.try_slot(self.pick_slot(&free)).await {
+            let refusal = match self.try_slot(&client, self.pick_slot(&free)).await {
                 Err(refusal @ HoldError::HeldByOther { .. }) => refusal,
                 result => return result,
             };
             tries += 1;
+            client = client.continuing();
             free = self.free_slots().await?;
             if free.is_empty() || tries == SLOT_TRIES {
                 return match self.may_wait() {
@@ -109,9 +112,9 @@ impl SideRequest {
         Ok((0..SLOTS).filter(|slot| !held.contains(slot)).collect())
     }
 
-    async fn try_slot(&self, slot: ResourceName) -> Result<HeldLock, HoldError> {
-        let timeout = self.client().timeout;
-        let hold = self.client().hold(&slot).ttl(self.hold.lease());
+    async fn try_slot(&self, client: &Client, slot: ResourceName) -> Result<HeldLock, HoldError> {
+        let timeout = client.timeout;
+        let hold = client.hold(&slot).ttl(self.hold.lease());
         // The call outlasts an outage for as long as a waiting one would.
         let hold = hold.timeout(timeout.saturating_add(self.remaining()));
         let result = hold.acquire(&self.holder).await;

@@ -65,21 +65,21 @@ impl SideRequest {
         side: Side,
         after_token: Option<TokenValue>,
     ) -> Result<(Vec<LiveGrant>, Cursor), Error> {
+        // Only the first read has a token. The later ones are polls.
+        let client =
+            after_token.map_or_else(|| self.client().clone(), |_| self.client().continuing());
         let explain = |error| self.explain_denial(error, "read");
         match side {
             Side::Shared => {
                 let prefix = self.names.slots_prefix();
-                let listed = list_all(self.client(), &prefix, PAGE_SIZE, after_token).await;
+                let listed = list_all(&client, &prefix, PAGE_SIZE, after_token).await;
                 let (mut grants, cursor) = listed.map_err(explain)?;
                 grants.retain(|grant| self.names.slot_of(&grant.resource).is_some());
                 Ok((grants, cursor))
             }
             Side::Exclusive => {
                 let resource = self.names.exclusive();
-                let inspected = self
-                    .client()
-                    .grant_with_cursor(&resource, after_token)
-                    .await;
+                let inspected = client.grant_with_cursor(&resource, after_token).await;
                 let (grant, cursor) = inspected.map_err(explain)?;
                 Ok((grant.into_iter().collect(), cursor))
             }

@@ -1,7 +1,6 @@
 //! A connection to a node, with the `Pipeline` streams over it. It opens streams when they are needed, and decides
 //! whether an operation uses one.
 
-use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,9 +11,10 @@ use fencepost_proto::v1::pipeline_response::Answer;
 use tokio::time::sleep;
 
 use super::completion::LastCompletion;
+use super::probe_timeout::ProbeTimeout;
 use super::single_calls::{SingleCalls, Slot};
 use super::stream::{PendingOperation, Phase, PipelineStream};
-use super::{OperationClass, OperationError};
+use super::{Expiry, OperationClass, OperationError};
 use crate::base::clock::{BootInstant, Clock};
 use crate::transport::credentials::access_token::AuthorizedChannel;
 
@@ -33,6 +33,7 @@ pub(crate) struct Connection {
     channel: AuthorizedChannel,
     clock: Arc<dyn Clock>,
     silence_limit: SilenceLimit,
+    probe_timeout: Arc<ProbeTimeout>,
     uses_streams: bool,
     streams: Mutex<Streams>,
     single_calls: SingleCalls,
@@ -69,16 +70,18 @@ impl Connection {
         silence_limit: SilenceLimit,
         uses_streams: bool,
     ) -> Self {
-        let channel = connect();
+        let (channel, probe_timeout) = (connect(), ProbeTimeout::new(&clock));
         Self {
             single_calls: SingleCalls::new(
                 channel.clone(),
                 Box::new(connect),
                 LastCompletion::new(&clock),
+                Arc::clone(&probe_timeout),
             ),
             channel,
             clock,
             silence_limit,
+            probe_timeout,
             uses_streams,
             streams: Mutex::default(),
         }
@@ -94,7 +97,7 @@ impl Connection {
         self.single_calls.slot(OperationClass::Request).await
     }
 
-    /// Sends `operation` and returns its response within `limit`.
+    /// Sends `operation` and returns its response, unless `expiry` returns first. The node gets `limit` as its deadline.
     ///
     /// If the future is dropped, an operation that was not sent yet is cancelled. A wait that was sent on a stream keeps
     /// its slot until the node answers it.
@@ -103,16 +106,17 @@ impl Connection {
         class: OperationClass,
         operation: Operation,
         limit: Duration,
+        mut expiry: Expiry<'_>,
     ) -> Result<Answer, OperationError> {
-        if class != OperationClass::Request {
-            // A lease or a position in a queue may depend on replacing a half-open connection in time.
+        if class != OperationClass::Request && self.probe_timeout.extended().is_none() {
+            // A lease or a position in a queue may depend on replacing a half-open connection in time. But a congested node
+            // is only slow, and new connections would make it slower.
             self.silence_limit.reset();
         }
-        let mut timeout = pin!(sleep(limit));
         let submitted = tokio::select! {
             biased;
             submitted = self.submit(class, operation, limit) => submitted?,
-            () = &mut timeout => return Err(OperationError::TimedOut { sent: false }),
+            () = &mut expiry => return Err(OperationError::TimedOut { sent: false }),
         };
         // The future of a single call is large, and an operation on a stream should not have to move it.
         let call = match submitted {
@@ -121,7 +125,7 @@ impl Connection {
                 return tokio::select! {
                     biased;
                     answer = pending.answer() => answer,
-                    () = &mut timeout => Err(OperationError::TimedOut { sent: pending.cancel_after_timeout(limit) }),
+                    () = &mut expiry => Err(OperationError::TimedOut { sent: pending.cancel_after_timeout(limit) }),
                 };
             }
         };
@@ -131,13 +135,18 @@ impl Connection {
                 Err(status) if Failure::from_status(&status).is_none() => OperationError::failed(status),
                 answer => return answer.map_err(OperationError::failed),
             },
-            () = &mut timeout => OperationError::TimedOut { sent: true },
+            () = &mut expiry => OperationError::TimedOut { sent: true },
         };
         // The node is slow or down, which also explains why the last stream did not work.
         let mut streams = self.streams();
         streams.remove_closed(self.clock.now());
         streams.pause = None;
         Err(error)
+    }
+
+    /// Gives probes at least `timeout`, until the given time.
+    pub(crate) fn extend_probes(&self, timeout: Duration, until: BootInstant) {
+        self.probe_timeout.extend(timeout, until);
     }
 
     /// Retires the streams, because a response is overdue after `waited`, except those that complete calls.
@@ -223,7 +232,7 @@ impl Connection {
             None => {
                 let is_known_to_work =
                     streams.pause.is_none() && streams.in_phase(Phase::Ready).next().is_some();
-                streams.add(self.channel.clone(), &self.clock, now, is_known_to_work)
+                streams.add(self, now, is_known_to_work)
             }
         };
         let age = now.since(streams.opened_at.unwrap_or(now));
@@ -256,7 +265,7 @@ impl Connection {
         let now = self.clock.now();
         streams.remove_closed(now);
         if !is_opening && !streams.is_paused(now) {
-            streams.add(self.channel.clone(), &self.clock, now, false);
+            streams.add(self, now, false);
         }
         old
     }
@@ -303,15 +312,19 @@ impl Streams {
 
     fn add(
         &mut self,
-        channel: AuthorizedChannel,
-        clock: &Arc<dyn Clock>,
+        connection: &Connection,
         now: BootInstant,
         is_known_to_work: bool,
     ) -> Arc<PipelineStream> {
         if let Some(oldest) = self.in_phase(Phase::Retired).rev().nth(RETIRED_MAX) {
             oldest.abort("the node has failed too often");
         }
-        let stream = PipelineStream::open(channel, LastCompletion::new(clock), is_known_to_work);
+        let stream = PipelineStream::open(
+            connection.channel(),
+            LastCompletion::new(&connection.clock),
+            Arc::clone(&connection.probe_timeout),
+            is_known_to_work,
+        );
         self.open.push(Arc::clone(&stream));
         self.opened_at = Some(now);
         stream

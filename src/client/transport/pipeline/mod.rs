@@ -17,8 +17,8 @@
 //! hours.
 //!
 //! The wait for a slot is part of an attempt, because the slots belong to one node and the next may have room. After
-//! such a timeout, the client avoids the node only until its next response. At a [slow
-//! node](crate::routing::slow_nodes), new work has a lower limit, for which it waits before its attempt.
+//! such a timeout, the client avoids the node only until its next response. Most calls find a slot, because
+//! they have waited for the [congestion window](crate::routing::window) before their attempt.
 //!
 //! # Failures
 //!
@@ -37,12 +37,14 @@
 
 mod completion;
 mod connection;
+mod probe_timeout;
 mod single_calls;
 mod stream;
 
 pub(crate) use completion::excuses;
 pub(crate) use connection::Connection;
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use tonic::Status;
@@ -53,6 +55,9 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) const SILENT: &str = "the node sent nothing for too long";
+
+/// The timer of an attempt. It returns when the attempt has timed out.
+pub(crate) type Expiry<'a> = Pin<&'a mut (dyn Future<Output = ()> + Send + 'a)>;
 
 /// Operations that share a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

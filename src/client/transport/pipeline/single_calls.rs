@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Request, Status};
 
 use super::completion::LastCompletion;
+use super::probe_timeout::ProbeTimeout;
 use super::{OperationClass, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
 use crate::transport::credentials::access_token::AuthorizedChannel;
 
@@ -47,6 +48,7 @@ pub(super) struct SingleCalls {
     wait_slots: Semaphore,
     connect: Connect,
     last_completion: LastCompletion,
+    probe_timeout: Arc<ProbeTimeout>,
     /// Each is owned by its calls, and by the task that checks whether it has any.
     extra: Mutex<Vec<Weak<ProbedChannel>>>,
 }
@@ -56,6 +58,7 @@ pub(super) struct Slot<'a> {
     channel: Arc<ProbedChannel>,
     class: OperationClass,
     last_completion: &'a LastCompletion,
+    probe_timeout: &'a ProbeTimeout,
     /// `None` on an extra connection.
     _permit: Option<SemaphorePermit<'a>>,
 }
@@ -65,6 +68,7 @@ impl SingleCalls {
         channel: AuthorizedChannel,
         connect: Connect,
         last_completion: LastCompletion,
+        probe_timeout: Arc<ProbeTimeout>,
     ) -> Self {
         Self {
             main: ProbedChannel::new(channel),
@@ -74,6 +78,7 @@ impl SingleCalls {
             wait_slots: Semaphore::new(CALLS_MAX),
             connect,
             last_completion,
+            probe_timeout,
             extra: Mutex::default(),
         }
     }
@@ -94,6 +99,7 @@ impl SingleCalls {
             channel,
             class,
             last_completion: &self.last_completion,
+            probe_timeout: &self.probe_timeout,
             _permit: permit,
         }
     }
@@ -137,7 +143,7 @@ impl ProbedChannel {
     }
 
     /// Returns when a `Status` call has had no response in time, and no call has completed lately.
-    async fn silence(&self, last_completion: &LastCompletion) {
+    async fn silence(&self, last_completion: &LastCompletion, least: &ProbeTimeout) {
         let probes = async {
             let mut limit = self.probe_timeout.lock().await;
             let mut client = ClusterClient::new(self.channel.clone());
@@ -146,7 +152,10 @@ impl ProbedChannel {
                 let mut probe = pin!(client.status(StatusRequest {}));
                 if timeout(PROBE_TIMEOUT, &mut probe).await.is_ok() {
                     *limit = PROBE_TIMEOUT;
-                } else if timeout(*limit - PROBE_TIMEOUT, probe).await.is_err() {
+                } else if timeout(least.get().max(*limit) - PROBE_TIMEOUT, probe)
+                    .await
+                    .is_err()
+                {
                     if last_completion.excuses(*limit) {
                         continue;
                     }
@@ -175,7 +184,7 @@ impl Slot<'_> {
         tokio::select! {
             biased;
             answer = send(self.channel.channel.clone(), operation, limit, self.last_completion) => answer,
-            () = self.channel.silence(self.last_completion), if self.class == OperationClass::Wait => Err(Status::unavailable(SILENT)),
+            () = self.channel.silence(self.last_completion, self.probe_timeout), if self.class == OperationClass::Wait => Err(Status::unavailable(SILENT)),
         }
     }
 }

@@ -21,6 +21,7 @@ use tokio_stream::Stream;
 use tonic::{Code, Status};
 
 use super::completion::LastCompletion;
+use super::probe_timeout::ProbeTimeout;
 use super::{OperationClass, OperationError};
 use crate::base::error::is_recall;
 
@@ -43,6 +44,7 @@ pub(super) struct PipelineStream {
     phase_changed: Notify,
     is_old: AtomicBool,
     last_completion: LastCompletion,
+    probe_timeout: Arc<ProbeTimeout>,
     task: OnceLock<AbortHandle>,
 }
 
@@ -110,7 +112,11 @@ impl InFlight {
 }
 
 impl PipelineStream {
-    fn new(phase: Phase, last_completion: LastCompletion) -> Arc<Self> {
+    fn new(
+        phase: Phase,
+        last_completion: LastCompletion,
+        probe_timeout: Arc<ProbeTimeout>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::new(StreamState {
                 phase,
@@ -122,6 +128,7 @@ impl PipelineStream {
             phase_changed: Notify::new(),
             is_old: AtomicBool::new(false),
             last_completion,
+            probe_timeout,
             task: OnceLock::new(),
         })
     }
@@ -363,7 +370,11 @@ mod tests {
     /// A stream without a connection.
     fn stream() -> Arc<PipelineStream> {
         let clock: Arc<dyn Clock> = Arc::new(BootClock);
-        PipelineStream::new(Phase::Ready, LastCompletion::new(&clock))
+        PipelineStream::new(
+            Phase::Ready,
+            LastCompletion::new(&clock),
+            ProbeTimeout::new(&clock),
+        )
     }
 
     async fn submit(stream: &Arc<PipelineStream>, class: OperationClass) -> PendingOperation {

@@ -15,6 +15,7 @@ use super::{PipelineStream, RequestStream, wake};
 use crate::transport::credentials::access_token::AuthorizedChannel;
 use crate::transport::failure::{is_connect_error, is_end_of_call};
 use crate::transport::pipeline::completion::LastCompletion;
+use crate::transport::pipeline::probe_timeout::ProbeTimeout;
 use crate::transport::pipeline::{OperationError, PROBE_INTERVAL, PROBE_TIMEOUT, SILENT};
 
 /// A stream without operations in flight is closed after this time. An idle client has no open stream, and so
@@ -60,13 +61,14 @@ impl PipelineStream {
     pub(in crate::transport::pipeline) fn open(
         channel: AuthorizedChannel,
         last_completion: LastCompletion,
+        probe_timeout: Arc<ProbeTimeout>,
         is_known_to_work: bool,
     ) -> Arc<Self> {
         let phase = match is_known_to_work {
             true => Phase::Ready,
             false => Phase::Connecting,
         };
-        let stream = Self::new(phase, last_completion);
+        let stream = Self::new(phase, last_completion, probe_timeout);
         stream.state().push(None, OPEN_TIMEOUT);
         let task = tokio::spawn(run(channel, CloseOnDrop(Arc::clone(&stream))));
         // This is the only place that sets the cell.
@@ -110,6 +112,10 @@ impl PipelineStream {
             sleep(PROBE_INTERVAL).await;
             if self.probe_if_needed() {
                 sleep(PROBE_TIMEOUT).await;
+                // The client may have learned only meanwhile that the node is congested.
+                if let Some(timeout) = self.probe_timeout.extended() {
+                    sleep(timeout - PROBE_TIMEOUT).await;
+                }
                 return SILENT;
             }
             if idle.as_mut().now_or_never().is_some() && self.close_if_idle() {
@@ -124,7 +130,7 @@ impl PipelineStream {
         let has_waiters = state.waits > 0 && state.has_callers();
         let is_needed = has_waiters || state.has_lost_caller;
         if is_needed {
-            state.push(None, PROBE_TIMEOUT);
+            state.push(None, self.probe_timeout.get());
             wake(state);
         }
         is_needed
