@@ -180,8 +180,8 @@ impl Client {
         }
     }
 
-    /// A clone for the further calls of a hold. They pass new work in the congestion window, so that a hold which has begun
-    /// also ends. Polls must not use it, because they could starve new holds.
+    /// A clone for the further calls of a hold. They pass new work in the congestion window, so that a hold which has
+    /// begun also ends. Polls must not use it, because they could starve new holds.
     pub(crate) fn continuing(&self) -> Self {
         Self {
             has_begun: true,

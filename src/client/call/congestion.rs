@@ -29,15 +29,15 @@ const SILENCE_MIN: Duration = Duration::from_secs(1);
 /// At this age of the last sample, a slow call measures the delay again.
 const SAMPLE_REFRESH: Duration = Duration::from_secs(2);
 
-/// The most time for a probe of a congested leader. If it is dead, its successor must be elected first, and then keeps the
-/// positions of all waiters for longer. At any other node, a waiter has no time to spare.
+/// The most time for a probe of a congested leader. If it is dead, its successor must be elected first, and then keeps
+/// the positions of all waiters for longer. At any other node, a waiter has no time to spare.
 const LEADER_PROBE_MAX: Duration = Duration::from_secs(2);
 
 const FAILED_MEASUREMENT_PAUSE: Duration = Duration::from_millis(500);
 
 impl ClientState {
-    /// The timer of the next attempt at `address`, and its *limit*: the time after which it ends even if the node completes
-    /// calls. The node gets the limit as its deadline. Without an `admission`, nothing extends the timeout.
+    /// The timer of the next attempt at `address`, and its *limit*: the time after which it ends even if the node
+    /// completes calls. The node gets the limit as its deadline. Without an `admission`, nothing extends the timeout.
     pub(super) fn plan_attempt(
         &self,
         attempts: &Attempts,
@@ -61,8 +61,9 @@ impl ClientState {
         };
         let (progress, remaining) = (&nodes.node(address).progress, attempts.remaining(now));
         let mut limit = progress.expiry(timer, now).since(now);
-        // A node without a leader keeps a call until shortly before its deadline, and then reports that it had no effect. The
-        // client hears that only if its timer has not expired first. So the limit is longer only if completions are likely.
+        // A node without a leader keeps a call until shortly before its deadline, and then reports that it had no
+        // effect. The client hears that only if its timer has not expired first. So the limit is longer only if
+        // completions are likely.
         if !admission.is_in_outage && (!admission.is_alone || progress.is_completing(now)) {
             limit = limit.max(nodes.timeout_max().min(remaining / 2));
         }
@@ -140,8 +141,8 @@ impl ClientState {
         }
     }
 
-    /// Calls `Status` at `address` in the background, unless the client already does. A failure means nothing, because the
-    /// other calls notice a dead node.
+    /// Calls `Status` at `address` in the background, unless the client already does. A failure means nothing, because
+    /// the other calls notice a dead node.
     pub(super) fn measure_delay(self: &Arc<Self>, address: &Address) {
         let mut view = self.view();
         let timeout = view.slow_nodes.timeout_max();
@@ -166,8 +167,8 @@ impl ClientState {
         });
     }
 
-    /// Asks the node at `address` for its status, and records its queueing delay. Returns `None` unless a node of the known
-    /// cluster answers.
+    /// Asks the node at `address` for its status, and records its queueing delay. Returns `None` unless a node of the
+    /// known cluster answers.
     pub(super) async fn timed_status(
         &self,
         address: &Address,

@@ -1,8 +1,8 @@
 //! Follows the members of the cluster, whose machines may all be replaced while a program runs.
 //!
-//! The first `Status` calls bring a list of the members, and a background task reads it again. That task also measures the
-//! node's queueing delay, but changes nothing else: a node that has lost its cluster still answers `Status`,
-//! and must not look healthy because of it.
+//! The first `Status` calls bring a list of the members, and a background task reads it again. That task also measures
+//! the node's queueing delay, but changes nothing else: a node that has lost its cluster still answers `Status`, and
+//! must not look healthy because of it.
 //!
 //! A learned address has the TLS settings of the endpoints, and calls try it only after them. [`member_lists`] says
 //! when an endpoint is *outdated*.

@@ -1,9 +1,9 @@
 //! The right to one attempt: waiting for room in the [congestion window](crate::routing::window), and giving it back.
 //!
-//! Two kinds of requests may get no response for long: waiters, and those whose callers have left. If they gave their room
-//! back at once, callers with a wait or a short deadline would have no limit. So they keep it until the node has *accepted*
-//! them. No node acknowledges that, but a node starts new work in order. It has accepted a request once it completes new
-//! work that was sent later, or answers a later `Status` without a queueing delay.
+//! Two kinds of requests may get no response for long: waiters, and those whose callers have left. If they gave their
+//! room back at once, callers with a wait or a short deadline would have no limit. So they keep it until the node has
+//! *accepted* them. No node acknowledges that, but a node starts new work in order. It has accepted a request once it
+//! completes new work that was sent later, or answers a later `Status` without a queueing delay.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,8 +134,8 @@ impl ClientState {
         }
     }
 
-    /// Waits for room in `lane`. This postpones the deadline of the call for as long as the attempts ahead of it complete. So
-    /// a batch of any size completes, and an outage still fails each call in time.
+    /// Waits for room in `lane`. This postpones the deadline of the call for as long as the attempts ahead of it
+    /// complete. So a batch of any size completes, and an outage still fails each call in time.
     pub(super) async fn wait_for_permit<'a>(
         self: &'a Arc<Self>,
         lane: Lane,
@@ -222,7 +222,8 @@ impl ClientState {
         }
     }
 
-    /// Returns whether the node has accepted the request. Otherwise, asks for its status if other calls wait for the room.
+    /// Returns whether the node has accepted the request. Otherwise, asks for its status if other calls wait for the
+    /// room.
     fn check_acceptance(
         self: &Arc<Self>,
         address: &Address,

@@ -4,8 +4,8 @@
 //! endpoints again if the last response of the other cluster is old. An idle client sends nothing.
 //!
 //! Renewals and cleanup need no such check, because they continue during a conflict. The responses of the other cluster
-//! [replace their connections](crate::transport::connections::Connections::replace_foreign), so a client that only holds
-//! locks also finds its cluster again.
+//! [replace their connections](crate::transport::connections::Connections::replace_foreign), so a client that only
+//! holds locks also finds its cluster again.
 
 use std::sync::Arc;
 use std::time::Duration;

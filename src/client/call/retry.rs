@@ -149,7 +149,8 @@ impl ClientState {
     async fn take_retry(&self, attempts: &mut Attempts) -> Result<(), Error> {
         let mut postponed_until = self.clock.now();
         loop {
-            // One timeout can hit more calls than the budget has retries. They then queue here as they would in the window.
+            // One timeout can hit more calls than the budget has retries. They then queue here as they would in the
+            // window.
             if !attempts.round.is_overloaded() {
                 self.postpone_while_completing(attempts, &mut postponed_until);
             }
@@ -249,8 +250,8 @@ impl ClientState {
         }
     }
 
-    /// Reads the members if another node may help. Measures the delay of a silent node, whose late answer would show that
-    /// it is only slow.
+    /// Reads the members if another node may help. Measures the delay of a silent node, whose late answer would show
+    /// that it is only slow.
     fn record_failure(self: &Arc<Self>, address: &Address, error: &AttemptError, now: BootInstant) {
         if matches!(error.next, NextStep::TryNextNode | NextStep::TrySameNode) {
             self.refresh_members(MEMBERS_INTERVAL_MIN, now);
@@ -273,8 +274,9 @@ impl ClientState {
         }
     }
 
-    /// The node for the next attempt. After a follower has reported overload, another node comes first. After the leader
-    /// has, a follower could only forward the call to it. But an urgent call leaves a leader that completes nothing.
+    /// The node for the next attempt. After a follower has reported overload, another node comes first. After the
+    /// leader has, a follower could only forward the call to it. But an urgent call leaves a leader that completes
+    /// nothing.
     fn next_node(&self, attempts: &mut Attempts, now: BootInstant) -> Option<Address> {
         let recalled_by = attempts.round.take_recall();
         let view = self.view();

@@ -51,7 +51,8 @@ pub(crate) struct ClientState {
     /// Has a permit for each further watch of a semaphore or a shared lock.
     pub(crate) slot_watches: Semaphore,
     /// The call that has this one permit is the *scout*: after a timeout, its retries do not wait for the window. Its
-    /// backoff finds the next node, or the timeout that a slow cluster needs. Calls that take turns would be too slow at that.
+    /// backoff finds the next node, or the timeout that a slow cluster needs. Calls that take turns would be too slow
+    /// at that.
     pub(crate) scout: Semaphore,
     pub(crate) log: Log,
     /// `None` without a listener.

@@ -1,13 +1,13 @@
 //! The calls that one node has completed, and what they mean for the timers of its other attempts. Pure: the time is an
 //! argument.
 //!
-//! A timeout should detect a dead node, not a long queue: the copy of a request that only waits would join the same queue.
-//! So each completion restarts the timers of all attempts at its node, as an acknowledgment restarts the retransmission
-//! timer of TCP (RFC 6298).
+//! A timeout should detect a dead node, not a long queue: the copy of a request that only waits would join the same
+//! queue. So each completion restarts the timers of all attempts at its node, as an acknowledgment restarts the
+//! retransmission timer of TCP (RFC 6298).
 //!
-//! A node with slow disks, or one that is short of CPU time, completes its calls in clumps. The *gap* is the time that a
-//! completed call has seen pass without any completion. After a gap of 600 ms, the next clump is due within 2.4 s, and the
-//! node counts as alive until then.
+//! A node with slow disks, or one that is short of CPU time, completes its calls in clumps. The *gap* is the time that
+//! a completed call has seen pass without any completion. After a gap of 600 ms, the next clump is due within 2.4 s,
+//! and the node counts as alive until then.
 
 use std::time::Duration;
 
@@ -89,7 +89,8 @@ impl Progress {
         self.completed_at.is_some_and(|at| excuses(at, sent, now))
     }
 
-    /// Returns whether the node has completed a call recently. A leader that is cut off fills up too, and completes none.
+    /// Returns whether the node has completed a call recently. A leader that is cut off fills up too, and completes
+    /// none.
     pub(crate) fn is_completing(&self, now: BootInstant) -> bool {
         self.is_completing_since(BootInstant::from_boot(Duration::ZERO), now)
     }
@@ -115,8 +116,9 @@ impl Progress {
         Some(now) < self.balanced_until
     }
 
-    /// Returns whether calls that were sent well after an attempt have overtaken it, which RACK (RFC 8985) takes for a loss.
-    /// Behind a load balancer, its node may then be dead. A release cannot wait until the client has noticed a load balancer.
+    /// Returns whether calls that were sent well after an attempt have overtaken it, which RACK (RFC 8985) takes for a
+    /// loss. Behind a load balancer, its node may then be dead. A release cannot wait until the client has noticed a
+    /// load balancer.
     fn is_stuck(&self, timer: Timer, now: BootInstant) -> bool {
         let later = timer.sent.plus(timer.timeout / 2);
         self.newest_work.max(self.newest_urgent) > Some(later)

@@ -2,8 +2,8 @@
 //! fastest call. Pure: the time is an argument.
 //!
 //! A call can be slow because it waits in a node's queue, or because disks or links are slow. The first needs a smaller
-//! [window](super::window), and the second a large one. `Status` tells them apart. It needs no disk, so only a node that is
-//! short of CPU time answers it more slowly than its fastest call.
+//! [window](super::window), and the second a large one. `Status` tells them apart. It needs no disk, so only a node
+//! that is short of CPU time answers it more slowly than its fastest call.
 
 use std::time::Duration;
 

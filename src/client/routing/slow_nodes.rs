@@ -5,8 +5,8 @@
 //! leader. Pings, probes and `Status` prove nothing, because a node that is cut off answers them too.
 //!
 //! *Urgent* calls keep or return what the client has: renewals, releases, withdrawals, and the retries of a waiter. They try
-//! the next node after any timeout. All other calls are *new work*. That stays at a slow node, and pays for its retries from
-//! the [budget](crate::routing::retry_budget).
+//! the next node after any timeout. All other calls are *new work*. That stays at a slow node, and pays for its retries
+//! from the [budget](crate::routing::retry_budget).
 //!
 //! The client has two estimates for each node: its [progress](super::progress), and its
 //! [queueing delay](super::queueing_delay).
@@ -32,7 +32,8 @@ const LATENCY_REMEMBERED_FOR: Duration = Duration::from_secs(10);
 pub(crate) struct SlowNodes {
     /// The usual timeout of an attempt.
     attempt_timeout: Duration,
-    /// When the latest call without a wait completed at any node, and how long it took. Slow commits make every node slow.
+    /// When the latest call without a wait completed at any node, and how long it took. Slow commits make every node
+    /// slow.
     latency: Option<(BootInstant, Duration)>,
     nodes: BTreeMap<Address, Node>,
     /// Stands for all addresses without an entry, and never changes.
@@ -133,9 +134,9 @@ impl SlowNodes {
         self.node(address).progress.is_completing(now)
     }
 
-    /// A renewal is overdue at `address`, with an excuse, or was refused by a node that completes nothing. Each renewal is a
-    /// call with one attempt, so the next one learns from [`avoided_by_renewals`](Self::avoided_by_renewals) that it must try
-    /// another node.
+    /// A renewal is overdue at `address`, with an excuse, or was refused by a node that completes nothing. Each renewal
+    /// is a call with one attempt, so the next one learns from [`avoided_by_renewals`](Self::avoided_by_renewals) that
+    /// it must try another node.
     pub(crate) fn record_late_renewal(&mut self, address: &Address, now: BootInstant) {
         self.late_renewal = Some((address.clone(), now));
     }

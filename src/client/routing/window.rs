@@ -1,12 +1,13 @@
 //! The congestion window, which limits the attempts that a client has in progress. Pure: the time is an argument.
 //!
-//! A node executes each request that it reads, also one whose attempt has timed out. If a client sends its whole backlog
-//! after an outage, most attempts time out in the node's queue, and their retries keep that queue long after the cause has
-//! gone. The window keeps the backlog in the client instead, where it costs the cluster nothing and delays no renewal.
+//! A node executes each request that it reads, also one whose attempt has timed out. If a client sends its whole
+//! backlog after an outage, most attempts time out in the node's queue, and their retries keep that queue long after
+//! the cause has gone. The window keeps the backlog in the client instead, where it costs the cluster nothing and
+//! delays no renewal.
 //!
-//! It follows TCP (RFC 5681). Each prompt completion adds one, so the window doubles in a round trip. Each late one takes
-//! half away, so it halves. A timeout collapses it. Unlike in TCP, it starts at its maximum, so a burst on a healthy cluster
-//! needs no slow start.
+//! It follows TCP (RFC 5681). Each prompt completion adds one, so the window doubles in a round trip. Each late one
+//! takes half away, so it halves. A timeout collapses it. Unlike in TCP, it starts at its maximum, so a burst on a
+//! healthy cluster needs no slow start.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +23,8 @@ const CLEANUP_MAX: u32 = 256;
 
 const SIZE_MIN: f64 = 4.0;
 
-/// A window that has not shrunk for this long returns to its maximum. A quiet client would otherwise never grow it again.
+/// A window that has not shrunk for this long returns to its maximum. A quiet client would otherwise never grow it
+/// again.
 const CONGESTION_REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
 /// The priority of an attempt, from the lowest to the highest.
@@ -74,7 +76,8 @@ pub(crate) struct Admission {
 /// Identifies an attempt in the queue. The next one to be admitted from a lane has its lowest position.
 pub(crate) type Position = (Lane, u64);
 
-/// Invariant: a lane with queued attempts has no room. So a new attempt cannot pass one of its lane, or of a higher one.
+/// Invariant: a lane with queued attempts has no room. So a new attempt cannot pass one of its lane, or of a higher
+/// one.
 pub(crate) struct Window {
     work_max: u32,
     cleanup_max: u32,
@@ -181,8 +184,8 @@ impl Window {
         self.queue.remove(&position);
     }
 
-    /// Admits one attempt of each lane if none was admitted for `interval`, like the persist timer of TCP. Otherwise, a few
-    /// long attempts at a dead node would hide that the cluster is back.
+    /// Admits one attempt of each lane if none was admitted for `interval`, like the persist timer of TCP. Otherwise, a
+    /// few long attempts at a dead node would hide that the cluster is back.
     pub(crate) fn persist(&mut self, interval: Duration, now: BootInstant) {
         if now.since(self.admitted_at) >= interval {
             for lane in QUEUED_LANES {

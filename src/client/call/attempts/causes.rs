@@ -14,8 +14,8 @@ pub(super) const REFUSAL_TIME_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Causes {
-    /// The cause to report, and the round in which it happened. A less specific cause replaces it only two rounds later,
-    /// or if that failure ends the call. It is `None` only until the first cause is recorded.
+    /// The cause to report, and the round in which it happened. A less specific cause replaces it only two rounds
+    /// later, or if that failure ends the call. It is `None` only until the first cause is recorded.
     reported: Option<(u32, Cause)>,
     /// The nodes whose last answer was to refuse a TLS connection. Each value is a [`Cause::TlsFailed`] of its key.
     tls_refusals: BTreeMap<Address, Cause>,

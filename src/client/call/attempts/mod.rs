@@ -1,7 +1,7 @@
 //! The state of one call over all of its attempts. It does no I/O, and callers pass the time.
 //!
-//! [`Attempts`] itself answers the question on which safety depends: may the call have had an effect? Each other question
-//! has its own part, and no part knows another.
+//! [`Attempts`] itself answers the question on which safety depends: may the call have had an effect? Each other
+//! question has its own part, and no part knows another.
 //!
 //! | part | question |
 //! |---|---|
@@ -46,18 +46,19 @@ pub(crate) struct AttemptError {
     pub(crate) next: NextStep,
 }
 
-/// Invariant: until a response arrives, a write has certainly had no effect unless `is_in_flight` or `outcome_unknown` is
-/// set. A dropped acquire relies on this when it skips its withdrawal.
+/// Invariant: until a response arrives, a write has certainly had no effect unless `is_in_flight` or `outcome_unknown`
+/// is set. A dropped acquire relies on this when it skips its withdrawal.
 #[derive(Debug)]
 pub(crate) struct Attempts {
     pub(crate) operation: &'static str,
     retry_policy: RetryPolicy,
     /// The number of attempts that have begun, including one in flight. It only grows.
     pub(crate) count: u32,
-    /// An attempt of the retry loop waits for its response. This stays set if the future of the call is dropped meanwhile.
+    /// An attempt of the retry loop waits for its response. This stays set if the future of the call is dropped
+    /// meanwhile.
     pub(crate) is_in_flight: bool,
-    /// A failed attempt, or an earlier call with the same request id, may have taken effect. No later failure resets this,
-    /// and it is never set for a read.
+    /// A failed attempt, or an earlier call with the same request id, may have taken effect. No later failure resets
+    /// this, and it is never set for a read.
     pub(crate) outcome_unknown: bool,
     timeouts: Timeouts,
     pub(crate) round: Round,

@@ -36,8 +36,8 @@ impl OutageWarning {
         }
     }
 
-    /// Keeps the time that an attempt has spent in the queue from counting as an outage, if its node has then asked for a
-    /// retry.
+    /// Keeps the time that an attempt has spent in the queue from counting as an outage, if its node has then asked for
+    /// a retry.
     pub(super) fn record_failure(&mut self, cause: &Cause, sent: BootInstant, now: BootInstant) {
         let retry = Reason::UnknownOutcome.name();
         if matches!(cause, Cause::NodeError { reason, .. } if *reason == retry)

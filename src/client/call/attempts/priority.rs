@@ -24,7 +24,8 @@ pub(super) struct Priority {
 }
 
 impl Priority {
-    /// Here and below, `may_have_queued` is true if the call has a wait, and an earlier attempt may have reached the leader.
+    /// Here and below, `may_have_queued` is true if the call has a wait, and an earlier attempt may have reached the
+    /// leader.
     pub(super) fn is_new_work(&self, may_have_queued: bool) -> bool {
         self.began_as_new_work && (!may_have_queued || self.has_lost_position)
     }

@@ -1,8 +1,8 @@
 //! Which retries of a call must be paid from the client's [retry budget](crate::routing::retry_budget).
 //!
 //! A retry after a timeout or overload adds to the load of a busy cluster, so it needs the budget. A retry during a
-//! failover is free, because the client should find the new leader quickly. An empty budget delays a call, but never ends
-//! it: shortly before its deadline, the call makes one attempt anyway.
+//! failover is free, because the client should find the new leader quickly. An empty budget delays a call, but never
+//! ends it: shortly before its deadline, the call makes one attempt anyway.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ const LAST_ATTEMPT_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct RetryCost {
-    /// The next attempt needs a retry from the budget. Each failure decides this again, and paying clears it. Urgent calls
-    /// ignore it.
+    /// The next attempt needs a retry from the budget. Each failure decides this again, and paying clears it. Urgent
+    /// calls ignore it.
     is_due: bool,
     /// The call has made its one attempt without the budget. Never reset.
     has_skipped_budget: bool,

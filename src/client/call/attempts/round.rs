@@ -1,8 +1,8 @@
 //! Failover: the nodes that a call has tried since its last backoff.
 //!
-//! A *round* tries each node once, without a pause, so a dead leader costs only one attempt. The round ends when the router
-//! has no further node, or as soon as a node reports overload: another node would only forward the call to the same
-//! leader. The call then [backs off](crate::base::backoff), and starts the next round.
+//! A *round* tries each node once, without a pause, so a dead leader costs only one attempt. The round ends when the
+//! router has no further node, or as soon as a node reports overload: another node would only forward the call to the
+//! same leader. The call then [backs off](crate::base::backoff), and starts the next round.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! The deadline of a call, and the timeout of each attempt, with exponential backoff.
 //!
-//! A client cannot tell a dead node from a slow one by a single timeout. A short timeout leaves a dead node quickly, but
-//! would never let a slow one finish. So each unanswered attempt doubles the timeout of the next, as TCP does with its
-//! retransmission timer. With the defaults, attempts get 1, 2 and 4 s, and then the remaining 3 s.
+//! A client cannot tell a dead node from a slow one by a single timeout. A short timeout leaves a dead node quickly,
+//! but would never let a slow one finish. So each unanswered attempt doubles the timeout of the next, as TCP does with
+//! its retransmission timer. With the defaults, attempts get 1, 2 and 4 s, and then the remaining 3 s.
 
 use std::time::Duration;
 

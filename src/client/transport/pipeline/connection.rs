@@ -97,7 +97,8 @@ impl Connection {
         self.single_calls.slot(OperationClass::Request).await
     }
 
-    /// Sends `operation` and returns its response, unless `expiry` returns first. The node gets `limit` as its deadline.
+    /// Sends `operation` and returns its response, unless `expiry` returns first. The node gets `limit` as its
+    /// deadline.
     ///
     /// If the future is dropped, an operation that was not sent yet is cancelled. A wait that was sent on a stream keeps
     /// its slot until the node answers it.
@@ -109,8 +110,8 @@ impl Connection {
         mut expiry: Expiry<'_>,
     ) -> Result<Answer, OperationError> {
         if class != OperationClass::Request && self.probe_timeout.extended().is_none() {
-            // A lease or a position in a queue may depend on replacing a half-open connection in time. But a congested node
-            // is only slow, and new connections would make it slower.
+            // A lease or a position in a queue may depend on replacing a half-open connection in time. But a congested
+            // node is only slow, and new connections would make it slower.
             self.silence_limit.reset();
         }
         let submitted = tokio::select! {

@@ -1,5 +1,5 @@
-//! The time for the response to a probe. A [congested](crate::routing::queueing_delay) leader gets longer. Otherwise, all
-//! of its waiters would repeat their requests at other nodes, which would only forward them.
+//! The time for the response to a probe. A [congested](crate::routing::queueing_delay) leader gets longer. Otherwise,
+//! all of its waiters would repeat their requests at other nodes, which would only forward them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
