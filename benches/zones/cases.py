@@ -9,10 +9,12 @@ from statistics import median
 
 import load
 import machine
+import reads
 from clusters import Cluster, CommandLineCluster, Fencepost, ZooKeeper
 from load import EXCLUSIVE, SHARED, History, Load
 from network import FAR_ZONE, NEAR_ZONES, Network
 from processes import InvalidError
+from reads import ReadLoad
 from report import SHORT_TTL_COLUMN, SHORT_TTL_MS, Report, number, with_quartiles, with_range
 
 # The round trip between the zones of a region, and a sync of a disk in a cloud.
@@ -107,6 +109,20 @@ def several(run: Run, cluster: Cluster) -> None:
     free = Load(300 * unit, 5 * unit, locks=8, pause_ms=unit, work_ms=unit / 4)
     for column, history in _with_each_ttl(run, cluster, row, free):
         _add_round_trips(run, row, column, history.acquire_times(), unit)
+
+
+def reading(run: Run, cluster: Cluster) -> None:
+    unit = run.lay_out(run.round_trip_ms, run.round_trip_ms)
+    # Both systems confirm reads in rounds of heartbeats, one round at a time. A caller that never
+    # paused would always arrive at the same point of a round. These pauses vary by two whole round
+    # trips, so a read arrives at any point.
+    one = ReadLoad(600 * unit, callers=1, pause_ms=2 * unit)
+    eight = replace(one, duration_ms=200 * unit, callers=8)
+    for callers, case in {"one caller": one, "eight callers": eight}.items():
+        row = f"a read of a lock's state with {callers}, in round trips"
+        with steady_leader(cluster) as zone, run.watching_machine(f"{row}; {cluster.name}"):
+            times = reads.run(cluster, zone, case, run.round_trip_ms)
+        run.report.add(row, cluster.name, with_quartiles([each / unit for each in times]))
 
 
 def slots(run: Run, cluster: Cluster) -> None:

@@ -86,7 +86,7 @@ class History:
         return len(self._holds)
 
     def acquire_times(self, side: str = "") -> list[float]:
-        return _enough("acquires", [hold.granted - hold.requested for hold in self._measured(side)])
+        return enough("acquires", [hold.granted - hold.requested for hold in self._measured(side)])
 
     def hand_over_times(self, side: str = "") -> list[float]:
         """From the start of a release to the grant of a holder that was already waiting."""
@@ -95,11 +95,11 @@ class History:
             for freed, successor in self._successions
             if self._is_measured(freed) and successor.requested < freed and successor.side == side
         ]
-        return _enough("hand-overs", times)
+        return enough("hand-overs", times)
 
     def jobs_per_second(self) -> float:
         ends = [hold.finished for hold in self._holds if self._is_measured(hold.finished)]
-        return len(_enough("jobs", ends)) / (self._load.duration_ms - self._load.lead_in_ms) * 1000
+        return len(enough("jobs", ends)) / (self._load.duration_ms - self._load.lead_in_ms) * 1000
 
     def _measured(self, side: str) -> list[Hold]:
         return [it for it in self._holds if it.side == side and self._is_measured(it.requested)]
@@ -140,7 +140,8 @@ def run(cluster: Cluster, zone: int, load: Load) -> History:
     return History(load, [Hold(**fields) for fields in json.loads(answer)])
 
 
-def _enough(what: str, samples: list[float]) -> list[float]:
+def enough(what: str, samples: list[float]) -> list[float]:
+    """Returns the samples, unless they are too few for a figure."""
     if len(samples) < LEAST_SAMPLES:
         raise InvalidError(f"the case had {len(samples)} {what}, and needs {LEAST_SAMPLES}")
     return samples

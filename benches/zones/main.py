@@ -7,6 +7,7 @@ A whole run takes about 12 minutes after the builds; other programs should not r
 groups of rows:
   locks     a free lock, and the hand-over of one hot lock and of eight, in round trips
   several   eight free resources in one hold with a wait, in round trips
+  reads     a linearizable read of a lock's state, with one caller and with eight, in round trips
   slots     a free slot of a semaphore, and the hand-over of one, in round trips
   shared    free holds and hand-overs of a shared lock, and an exclusive wait behind busy workers
   calls     the calls that the leader receives for a free ordinary, shared or exclusive hold
@@ -37,8 +38,9 @@ benches/servers/install builds or downloads etcd and ZooKeeper.
 FENCEPOST_BINARY names an optimized `fencepost`, which saves its build. The client libraries are
 always those of this checkout.
 
-The run exits with 1 if a resource had too many holders, a leader changed during a case, a round
-trip was not as configured, or other programs used the machine. It still prints the other figures.
+The run exits with 1 if a resource had too many holders, a read was wrong, a leader changed during
+a case, a round trip was not as configured, or other programs used the machine. It still prints the
+other figures.
 
 examples:
   benches/zones/run --write-docs
@@ -57,10 +59,12 @@ class Group(NamedTuple):
 SYSTEMS: dict[str, type[Cluster]] = {"fencepost": Fencepost, "etcd": Etcd, "zookeeper": ZooKeeper}
 
 # etcd has no semaphore, and only an experimental shared lock.
-# ZooKeeper can neither move its leadership nor run a command under a lock.
+# ZooKeeper can neither move its leadership nor run a command under a lock, and its reads are not
+# linearizable.
 GROUPS = {
     "locks": Group(cases.locks, (Fencepost, Etcd, ZooKeeper)),
     "several": Group(cases.several, (Fencepost, Etcd, ZooKeeper)),
+    "reads": Group(cases.reading, (Fencepost, Etcd)),
     "slots": Group(cases.slots, (Fencepost, ZooKeeper)),
     "shared": Group(cases.shared, (Fencepost, ZooKeeper)),
     "calls": Group(cases.calls, (Fencepost, ZooKeeper)),
@@ -99,9 +103,9 @@ def parse_arguments() -> argparse.Namespace:
         type=whole_number(5, 100),
         default=30,
         metavar="MS",
-        help="the round trip in `locks`, `several`, `slots` and `shared` (default: %(default)s). "
-        "A longer one hides more CPU time, but waits then exceed a third of the TTL of 2 s, and "
-        "need a claim",
+        help="the round trip in `locks`, `several`, `reads`, `slots` and `shared` (default: "
+        "%(default)s). A longer one hides more CPU time, but waits then exceed a third of the TTL "
+        "of 2 s, and need a claim",
     )
     add(
         "--rounds",

@@ -42,6 +42,24 @@ func (h etcdHolder) hold(ctx context.Context, resource, side string, work func()
 	return nil
 }
 
+// holdWithToken needs a free lock. The token is the revision that created the holder's key.
+func (h etcdHolder) holdWithToken(ctx context.Context, resource string, work func(int64) error) error {
+	mutex := concurrency.NewMutex(h.session, resource)
+	if err := mutex.TryLock(ctx); err != nil {
+		return err
+	}
+	return errors.Join(work(mutex.Header().Revision), mutex.Unlock(ctx))
+}
+
+// readToken finds the holder as a mutex does: its key is the oldest one under the lock's prefix.
+func (h etcdHolder) readToken(ctx context.Context, resource string) (int64, error) {
+	response, err := h.session.Client().Get(ctx, resource+"/", clientv3.WithFirstCreate()...)
+	if err != nil || len(response.Kvs) == 0 {
+		return 0, err
+	}
+	return response.Kvs[0].CreateRevision, nil
+}
+
 func (h etcdHolder) Close() error {
 	return errors.Join(h.session.Close(), h.session.Client().Close())
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"fencepost.invalid/fencepost"
@@ -47,4 +48,15 @@ func (h fencepostHolder) hold(ctx context.Context, resource, side string, work f
 		return h.HoldSlot(ctx, resource, h.slots, withLease, h.options...)
 	}
 	return h.Hold(ctx, resource, withLease, h.options...)
+}
+
+func (h fencepostHolder) holdWithToken(ctx context.Context, resource string, work func(int64) error) error {
+	return h.Hold(ctx, resource, func(_ context.Context, lease *fencepost.Lease) error {
+		return errors.Join(work(lease.Token()), lease.Check())
+	}, h.options...)
+}
+
+func (h fencepostHolder) readToken(ctx context.Context, resource string) (int64, error) {
+	state, err := h.Inspect(ctx, resource)
+	return state.Token, err
 }

@@ -1,5 +1,5 @@
-// Runs the holders of fencepost or etcd: `zones-load fencepost|etcd ENDPOINTS`. ../load.py
-// describes the requests and the answers.
+// Runs the holders of fencepost or etcd: `zones-load fencepost|etcd ENDPOINTS`. ../load.py and
+// ../reads.py describe the requests and the answers.
 package main
 
 import (
@@ -31,6 +31,9 @@ type request struct {
 	DurationMs float64 `json:"duration_ms"`
 
 	ExclusivePauseMs float64 `json:"exclusive_pause_ms"`
+
+	// If this is not 0, so many clients read the state of the first resource.
+	Readers int
 }
 
 type hold struct {
@@ -44,6 +47,10 @@ type hold struct {
 // A holder is a client with its own connections.
 type holder interface {
 	hold(ctx context.Context, resource, side string, work func()) error
+	// holdWithToken runs work under one lock, and passes it the token of that lock.
+	holdWithToken(ctx context.Context, resource string, work func(token int64) error) error
+	// readToken returns the token of a lock's holder, or 0 if it is free. The read is linearizable.
+	readToken(ctx context.Context, resource string) (int64, error)
 	io.Closer
 }
 
@@ -61,17 +68,24 @@ func main() {
 		if err := input.Decode(&r); err != nil {
 			log.Fatal(err)
 		}
-		holds, err := run(connect, endpoints, r)
+		answer, err := run(connect, endpoints, r)
 		if err != nil {
 			log.Fatal(err)
 		}
-		if err := json.NewEncoder(os.Stdout).Encode(holds); err != nil {
+		if err := json.NewEncoder(os.Stdout).Encode(answer); err != nil {
 			log.Fatal(err)
 		}
 	}
 }
 
-func run(connect connector, endpoints []string, r request) ([]hold, error) {
+func run(connect connector, endpoints []string, r request) (any, error) {
+	if r.Readers > 0 {
+		return runReads(connect, endpoints, r)
+	}
+	return runHolds(connect, endpoints, r)
+}
+
+func runHolds(connect connector, endpoints []string, r request) ([]hold, error) {
 	ctx, count := context.Background(), len(r.Resources)
 	holders, holds := make([]holder, count), make([][]hold, count)
 	err := inParallel(count, func(i int) (err error) {
