@@ -1,6 +1,7 @@
 //! What a release offered still works, and what it stored still opens: see `docs/reference/compatibility.md`.
 //!
 //! `record.sh` writes a directory in `releases/` with the binary of a release. The tests read all of them.
+//! A file that several releases share is stored once, so look it up with [`recorded`].
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 mod data_directories;
@@ -9,6 +10,7 @@ mod interface;
 mod join;
 mod known_cluster;
 mod recorded_cluster;
+mod records;
 mod released_programs;
 mod shared_lock;
 mod shell;

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Records what a release offers and stores, in releases/COMMIT. BINARY is a build of that commit.
-# It needs git, jq, tar and gzip.
+# If another release stores the same file, releases/COMMIT/same-as.txt names that file instead of a copy.
+# It needs git, jq, tar, gzip and cmp.
 set -euo pipefail
 if (($# != 2)); then
     echo "usage: $0 COMMIT BINARY" >&2
@@ -62,4 +63,15 @@ tests=(interface::)
 # The first release has no access control, and its nodes do not talk to later ones.
 if [[ $commit == 0fe82ac ]]; then tests+=(--skip access_control --skip between_nodes); fi
 FENCEPOST_RECORD=$work cargo test --manifest-path ../../Cargo.toml --test compatibility -- "${tests[@]}"
+
+# tests/support/releases.rs reads this list.
+for file in "$work"/record/*; do
+    for stored in releases/*/"${file##*/}"; do
+        if cmp --silent "$file" "$stored"; then
+            echo "${stored#releases/}" >>"$work/record/same-as.txt"
+            rm "$file"
+            break
+        fi
+    done
+done
 mv "$work/record" "releases/$commit"

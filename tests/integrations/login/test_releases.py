@@ -7,6 +7,7 @@ import pytest
 from servers import query, until
 from shop import fails, is_alive, psql, succeeds
 
+# Releases with the same script store it once, so this finds each distinct script.
 SCRIPTS = sorted((Path(__file__).parents[2] / "compatibility/releases").glob("*/login.sql"))
 assert SCRIPTS, "no release has recorded its script"
 PASSWORDS = "SELECT oid, rolname, rolpassword FROM pg_authid WHERE rolname ~ '^nightly_' ORDER BY rolname"

@@ -1,20 +1,17 @@
 //! Today's scripts work with the functions and triggers of every release, which `tests/compatibility/record.sh` records.
 
-use std::{fs, path::Path};
+use std::fs;
+
+use fencepost_testing::releases::recorded;
 
 use super::*;
 
 /// The script of each release for [`accounts`].
 fn recorded_scripts() -> Vec<String> {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/compatibility/releases");
-    let scripts: Vec<_> = fs::read_dir(releases)
-        .unwrap()
-        .map(|release| release.unwrap().path().join("required-fence.sql"))
-        .filter(|path| path.exists())
+    let paths = recorded("required-fence.sql").into_iter();
+    paths
         .map(|path| fs::read_to_string(path).unwrap())
-        .collect();
-    assert!(!scripts.is_empty(), "no release has required-fence.sql");
-    scripts
+        .collect()
 }
 
 #[tokio::test]
