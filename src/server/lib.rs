@@ -26,10 +26,10 @@ mod blocking;
 pub mod clock;
 pub mod config;
 pub mod history;
-mod lateness;
 mod leader_tasks;
 mod limit;
 pub mod node;
+mod overload;
 pub mod port;
 pub mod raft;
 #[cfg(feature = "simulation")]

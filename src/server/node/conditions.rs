@@ -21,7 +21,7 @@ use super::health_monitor::HealthMonitor;
 use crate::{
     api::Conditions,
     clock,
-    lateness::CPU_ADVICE,
+    overload::CPU_ADVICE,
     raft::{ClusterContact, Role},
 };
 

@@ -7,7 +7,7 @@
 //! |---|---|---|---|
 //! | [`capacity`] | Can this node take one more call? | each node that the call reaches | refused; retry later |
 //! | [`rights`] | May this caller do this to this resource? | the node that the caller has called | refused |
-//! | [`turns`] | Does this caller leave enough to the others? | before the call is forwarded, and before it is executed | it waits |
+//! | [`fair_queue`] | Does this caller leave enough to the others? | before the call is forwarded, and before it is executed | it waits |
 //! | [`quotas`] | Does this caller stay within its limits in the access file? | the leader, before a proposal | refused |
 //!
 //! None of these decisions is in the log. So replicas stay equal while their settings or access files differ, and a refusal
@@ -16,9 +16,9 @@
 //! "Gates" in `docs/architecture.md` lists these checks among all others that refuse or delay a call, in their order.
 
 mod capacity;
+mod fair_queue;
 mod quotas;
 mod rights;
-mod turns;
 
 use std::sync::Arc;
 
@@ -28,9 +28,9 @@ use capacity::Capacity;
 use quotas::Quotas;
 
 pub(super) use capacity::TurnRequest;
+pub(super) use fair_queue::{CallerKey, Step, Turn};
 pub(super) use quotas::Reservation;
 pub(super) use rights::{ControlledRequest, OpenStream};
-pub(super) use turns::{CallerKey, Step, Turn};
 
 /// The state of all four checks.
 pub(super) struct Admission {

@@ -1,4 +1,4 @@
-//! Reads less from clients while the node is [delayed or late](crate::lateness).
+//! Reads less from clients while the node is [delayed or late](crate::overload).
 //!
 //! The runtime runs its tasks in the order in which they become ready. If a node read all that its clients send, heartbeats
 //! and renewals would wait behind thousands of calls and handshakes. So the surplus stays in the sockets, where it costs nothing.
@@ -28,7 +28,7 @@ use std::{
 
 use tokio::sync::oneshot;
 
-use crate::{clock, lateness::Lateness};
+use crate::{clock, overload::Lateness};
 use queue::{Group, ReadQueue};
 
 pub(crate) use load::ConnectionLoad;

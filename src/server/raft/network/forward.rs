@@ -8,7 +8,7 @@ use tonic::{Code, ConnectError, Response, Status, metadata::MetadataValue};
 
 use super::{Network, connections::Traffic, refusal::REFUSAL_KEY};
 use crate::{
-    lateness::Lateness,
+    overload::Lateness,
     peer_v1 as wire,
     peer_v1::forward_reply::Outcome,
     raft::{ForwardError, ForwardStatus, ForwardedCall, LeaderHint, liveness::CurrentLeader},

@@ -44,7 +44,7 @@ use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    lateness::Lateness,
+    overload::Lateness,
     peer_v1 as wire,
     raft::{
         base::ShutdownReason,

@@ -26,7 +26,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::{net::TcpListener, sync::watch::Receiver, time::timeout};
 
 use crate::{
-    lateness::Lateness,
+    overload::Lateness,
     port::{ConnectionCounts, Listener},
     raft::{
         AppliedCommand, AppliedMembership, ChangeError, ClusterContact, FatalError, ForwardError,

@@ -8,7 +8,7 @@
 //!
 //! 1. It has fewer calls running than are left for the others. One caller gets half of a [`Lane`], and two a third each.
 //! 2. Its running calls do not fill the window of the lane, or no other caller has used this node lately.
-//! 3. If the node is [late](crate::lateness), the window applies to a single caller too. Forwarded calls then have a smaller one,
+//! 3. If the node is [late](crate::overload), the window applies to a single caller too. Forwarded calls then have a smaller one,
 //!    also if the leader is late, because it cannot read them slowly without delaying other callers.
 
 use std::{
