@@ -149,7 +149,7 @@ fn faults(node: &HealthMonitor) -> Vec<String> {
 
 fn node_warnings(node: &HealthMonitor) -> Vec<String> {
     let mut warnings = Vec::new();
-    if node.raft.lateness().is_short_of_cpu() {
+    if node.raft.overload().is_short_of_cpu() {
         warnings.push(format!(
             "it is short of CPU time, and runs late: {CPU_ADVICE}"
         ));

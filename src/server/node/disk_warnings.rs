@@ -60,7 +60,7 @@ impl DiskWarnings {
             slow_syncs = if last >= SLOW_SYNC { slow_syncs + 1 } else { 0 };
             if slow_syncs == SLOW_SYNCS_MIN {
                 // The time of a sync includes the wait for the CPU after it.
-                let cause = match self.raft.lateness().is_delayed(clock::now()) {
+                let cause = match self.raft.overload().is_delayed(clock::now()) {
                     true => "the disk is slow or this node is short of CPU time, which",
                     false => "the disk is slow, and",
                 };

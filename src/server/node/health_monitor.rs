@@ -149,7 +149,10 @@ impl HealthMonitor {
         let tls = self.tls.as_ref();
         vec![
             (sampled::PROCESS_UPTIME_SECONDS, uptime.into()),
-            (sampled::LATE_SECONDS, self.raft.lateness().total().into()),
+            (
+                sampled::LATE_SECONDS,
+                self.raft.overload().total_delay().into(),
+            ),
             (
                 sampled::LOG_LINES_DROPPED,
                 telemetry::log_queue::dropped_log_lines().into(),

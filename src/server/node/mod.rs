@@ -264,8 +264,8 @@ impl Node {
             match telemetry::serve_on(http_tls, ports.http, connection_limit, probe).await {}
         });
         let pauses = metrics.pauses.clone();
-        let lateness = self.raft.lateness().clone().measure(pauses);
-        self.tasks.spawn(async move { match lateness.await {} });
+        let overload = self.raft.overload().clone().measure(pauses);
+        self.tasks.spawn(async move { match overload.await {} });
         self.spawn_lease_tasks(&metrics);
         let (history, raft) = (Arc::clone(&self.history), self.raft.clone());
         self.tasks.spawn(history::run(history, raft));

@@ -25,7 +25,7 @@ use std::{
 
 use crate::{clock, telemetry::Counter};
 use suspensions::Suspensions;
-use ticks::{DELAY_MAX, DELAYS_MIN, LateSamples, LateTicks, PERIOD, TICK};
+use ticks::{DELAY_MAX, DELAYS_MIN, LateTicks, OverloadSamples, PERIOD, TICK};
 
 /// Timers are rounded to milliseconds, so even an idle node has this delay.
 const DELAY_NORMAL: Duration = Duration::from_millis(2);
@@ -41,7 +41,7 @@ pub(crate) const CPU_ADVICE: &str = "give it more CPU time, at least a quarter o
 
 /// How late one node runs. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Lateness(Arc<Times>);
+pub(crate) struct OverloadDetector(Arc<Times>);
 
 /// In microseconds. Moments count from `start`.
 #[derive(Debug)]
@@ -50,19 +50,19 @@ struct Times {
     /// When the next tick is too late.
     overdue_at: AtomicU64,
     delayed_until: AtomicU64,
-    late_until: AtomicU64,
-    total: AtomicU64,
+    overloaded_until: AtomicU64,
+    total_delay: AtomicU64,
     is_short_of_cpu: AtomicBool,
 }
 
-impl Lateness {
+impl OverloadDetector {
     pub(crate) fn new() -> Self {
-        Lateness(Arc::new(Times {
+        OverloadDetector(Arc::new(Times {
             start: clock::now(),
             overdue_at: AtomicU64::new(u64::MAX),
             delayed_until: AtomicU64::new(0),
-            late_until: AtomicU64::new(0),
-            total: AtomicU64::new(0),
+            overloaded_until: AtomicU64::new(0),
+            total_delay: AtomicU64::new(0),
             is_short_of_cpu: AtomicBool::new(false),
         }))
     }
@@ -70,11 +70,11 @@ impl Lateness {
     /// Runs the timer, and takes a sample after each [`PERIOD`]. A pause extends its period, and so counts only once.
     pub(crate) async fn measure(self, pauses: Counter) -> Infallible {
         let suspensions = Suspensions::start();
-        let (mut ticks, mut samples) = (LateTicks::default(), LateSamples::default());
+        let (mut ticks, mut samples) = (LateTicks::default(), OverloadSamples::default());
         let mut gaps = clock::GapDetector::new(clock::now(), GAP_MAX);
         let mut next_warning = clock::now();
         loop {
-            let (start, total_before) = (clock::now(), self.total());
+            let (start, total_before) = (clock::now(), self.total_delay());
             let mut now = start;
             while now < start + PERIOD {
                 let due = clock::now() + TICK;
@@ -87,12 +87,12 @@ impl Lateness {
                     warn_of_pause(gap, suspensions.has_resumed(now - gap, now));
                 }
             }
-            let is_late = self.is_late(now) && !suspensions.has_resumed(start, now);
-            let is_short = samples.record(is_late);
+            let is_overloaded = self.is_overloaded(now) && !suspensions.has_resumed(start, now);
+            let is_short = samples.record(is_overloaded);
             self.0.is_short_of_cpu.store(is_short, Ordering::Relaxed);
-            if is_short && is_late && now >= next_warning {
+            if is_short && is_overloaded && now >= next_warning {
                 next_warning = now + WARNING_INTERVAL;
-                let delays = self.total() - total_before;
+                let delays = self.total_delay() - total_before;
                 tracing::warn!(
                     late_percent = 100 * delays.as_millis() / (now - start).as_millis(),
                     advice = CPU_ADVICE,
@@ -109,9 +109,9 @@ impl Lateness {
 
     fn record_tick(&self, ticks: &mut LateTicks, due: Instant, now: Instant) {
         let excess = micros(now.saturating_duration_since(due + DELAY_NORMAL));
-        self.0.total.fetch_add(excess, Ordering::Relaxed);
+        self.0.total_delay.fetch_add(excess, Ordering::Relaxed);
         match ticks.record(due, now) {
-            Some(delays) if delays >= DELAYS_MIN => self.record_late(now),
+            Some(delays) if delays >= DELAYS_MIN => self.record_overloaded(now),
             Some(_) => self.record_delayed(now),
             None => {}
         }
@@ -124,14 +124,14 @@ impl Lateness {
     }
 
     /// Makes the node count as delayed and late for a [`PERIOD`].
-    pub(crate) fn record_late(&self, now: Instant) {
+    pub(crate) fn record_overloaded(&self, now: Instant) {
         self.record_delayed(now);
         let until = self.moment(now + PERIOD);
-        self.0.late_until.store(until, Ordering::Relaxed);
+        self.0.overloaded_until.store(until, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_late(&self, now: Instant) -> bool {
-        self.moment(now) < self.0.late_until.load(Ordering::Relaxed)
+    pub(crate) fn is_overloaded(&self, now: Instant) -> bool {
+        self.moment(now) < self.0.overloaded_until.load(Ordering::Relaxed)
     }
 
     /// Also true while a late tick still waits behind other tasks.
@@ -142,8 +142,8 @@ impl Lateness {
     }
 
     /// The sum of all delays. Its rate is the share of the time in which a task that was due could not run.
-    pub(crate) fn total(&self) -> Duration {
-        Duration::from_micros(self.0.total.load(Ordering::Relaxed))
+    pub(crate) fn total_delay(&self) -> Duration {
+        Duration::from_micros(self.0.total_delay.load(Ordering::Relaxed))
     }
 
     pub(crate) fn is_short_of_cpu(&self) -> bool {
@@ -173,9 +173,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_delays_of_a_quarter_of_the_time_make_a_node_late() {
+    fn only_delays_of_a_quarter_of_the_time_make_a_node_overloaded() {
         // The last two columns have the first tick after which the node is delayed, and late.
-        for (cause, delay, every, delayed, late) in [
+        for (cause, delay, every, delayed, overloaded) in [
             ("a noisy neighbour", 55, 500, Some(2), None),
             ("longer stalls", 110, 500, Some(2), None),
             ("one stall in each second", 200, 1_000, Some(2), None),
@@ -185,37 +185,42 @@ mod tests {
             ("a long queue", 200, 225, Some(2), Some(2)),
             ("hardly any CPU time", 2_000, 2_025, Some(2), Some(2)),
         ] {
-            let first_tick = |holds: fn(&Lateness, Instant) -> bool| {
-                let (lateness, mut ticks) = (Lateness::new(), LateTicks::default());
-                let at = |ms| lateness.0.start + Duration::from_millis(ms);
+            let first_tick = |holds: fn(&OverloadDetector, Instant) -> bool| {
+                let (overload, mut ticks) = (OverloadDetector::new(), LateTicks::default());
+                let at = |ms| overload.0.start + Duration::from_millis(ms);
                 (1..100).find(|n| {
                     let now = at(n * every + delay);
-                    lateness.record_tick(&mut ticks, at(n * every), now);
-                    holds(&lateness, now)
+                    overload.record_tick(&mut ticks, at(n * every), now);
+                    holds(&overload, now)
                 })
             };
-            assert_eq!(first_tick(Lateness::is_delayed), delayed, "{cause}");
-            assert_eq!(first_tick(Lateness::is_late), late, "{cause}");
+            assert_eq!(first_tick(OverloadDetector::is_delayed), delayed, "{cause}");
+            assert_eq!(
+                first_tick(OverloadDetector::is_overloaded),
+                overloaded,
+                "{cause}"
+            );
         }
     }
 
     #[test]
-    fn a_node_stays_late_for_a_second_and_the_rounding_of_timers_is_no_delay() {
-        let (lateness, mut ticks, start) = (Lateness::new(), LateTicks::default(), clock::now());
+    fn a_node_stays_overloaded_for_a_second_and_the_rounding_of_timers_is_no_delay() {
+        let (overload, mut ticks, start) =
+            (OverloadDetector::new(), LateTicks::default(), clock::now());
         let at = |ms| start + Duration::from_millis(ms);
         for (due, now) in [(0, 202), (298, 500), (525, 526)] {
-            lateness.record_tick(&mut ticks, at(due), at(now));
+            overload.record_tick(&mut ticks, at(due), at(now));
         }
-        assert!(lateness.is_late(at(1_499)) && !lateness.is_late(at(1_501)));
-        assert_eq!(lateness.total(), Duration::from_millis(400));
+        assert!(overload.is_overloaded(at(1_499)) && !overload.is_overloaded(at(1_501)));
+        assert_eq!(overload.total_delay(), Duration::from_millis(400));
     }
 
     #[test]
     fn a_node_is_delayed_while_its_tick_is_overdue() {
-        let (lateness, due) = (Lateness::new(), clock::now());
-        assert!(!lateness.is_delayed(due + PERIOD), "no timer runs");
-        lateness.expect_tick(due);
-        assert!(!lateness.is_delayed(due + DELAY_MAX / 2));
-        assert!(lateness.is_delayed(due + DELAY_MAX * 2));
+        let (overload, due) = (OverloadDetector::new(), clock::now());
+        assert!(!overload.is_delayed(due + PERIOD), "no timer runs");
+        overload.expect_tick(due);
+        assert!(!overload.is_delayed(due + DELAY_MAX / 2));
+        assert!(overload.is_delayed(due + DELAY_MAX * 2));
     }
 }

@@ -15,7 +15,7 @@ pub(super) const PERIOD: Duration = Duration::from_secs(1);
 pub(super) const DELAYS_MIN: Duration = PERIOD.checked_div(4).unwrap();
 
 /// A node is short of CPU time if it was late in this many samples among the last [`SAMPLES`].
-const LATE_SAMPLES_MIN: u32 = 4;
+const OVERLOADED_SAMPLES_MIN: u32 = 4;
 const SAMPLES: u32 = 10;
 
 /// When each recent late tick was due, and when it came.
@@ -40,13 +40,13 @@ impl LateTicks {
 
 /// One bit for each sample, the newest in the lowest.
 #[derive(Default)]
-pub(super) struct LateSamples(u16);
+pub(super) struct OverloadSamples(u16);
 
-impl LateSamples {
+impl OverloadSamples {
     /// Returns whether the node is short of CPU time.
-    pub(super) fn record(&mut self, is_late: bool) -> bool {
-        self.0 = ((self.0 << 1) | u16::from(is_late)) & ((1 << SAMPLES) - 1);
-        self.0.count_ones() >= LATE_SAMPLES_MIN
+    pub(super) fn record(&mut self, is_overloaded: bool) -> bool {
+        self.0 = ((self.0 << 1) | u16::from(is_overloaded)) & ((1 << SAMPLES) - 1);
+        self.0.count_ones() >= OVERLOADED_SAMPLES_MIN
     }
 }
 
@@ -55,11 +55,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shortage_needs_several_late_seconds_and_ends_by_itself() {
-        let mut samples = LateSamples::default();
+    fn a_shortage_needs_several_overloaded_seconds_and_ends_by_itself() {
+        let mut samples = OverloadSamples::default();
         let mut rare = (0..100).map(|second| samples.record(second % 10 < 3));
         assert!(!rare.any(|is_short| is_short));
-        let mut samples = LateSamples::default();
+        let mut samples = OverloadSamples::default();
         let short: Vec<_> = (0..30)
             .filter(|second| samples.record(*second < 5))
             .collect();

@@ -10,7 +10,7 @@ use std::{
 
 use fencepost_proto::failure::{Failure, Reason};
 
-use super::fair_queue::{CallerKey, Step, Turn, Turns};
+use super::fair_queue::{CallerKey, FairQueue, Step, Turn};
 use crate::{
     api::base::Priority,
     clock,
@@ -43,7 +43,7 @@ pub(in crate::api) struct Capacity {
     /// Separate limits, so that a flood of releases for unknown grants takes no capacity from new grants.
     normal: Limit,
     high: Limit,
-    turns: Turns,
+    queue: FairQueue,
 }
 
 impl Capacity {
@@ -51,7 +51,7 @@ impl Capacity {
         Capacity {
             normal: Limit::new(max),
             high: Limit::new(max),
-            turns: Turns::new(max, proposals_max),
+            queue: FairQueue::new(max, proposals_max),
         }
     }
 
@@ -83,7 +83,7 @@ impl Capacity {
     ) -> Result<Turn<'_>, Failure> {
         let caller = CallerKey::new(call.caller, call.client);
         let mut turn = self
-            .turns
+            .queue
             .take(caller, step, call.priority, call.received_at);
         if turn.is_running() {
             return Ok(turn);
@@ -149,7 +149,7 @@ mod tests {
 
     const EXECUTE: Step = Step::Execute {
         weight: 1,
-        is_late: false,
+        is_overloaded: false,
     };
 
     fn call(caller: &str, timeout: Duration) -> TurnRequest<'_> {

@@ -6,7 +6,7 @@
 //!
 //! A call starts if both of these hold for its caller:
 //!
-//! 1. It has fewer calls running than are left for the others. One caller gets half of a [`Lane`], and two a third each.
+//! 1. It has fewer calls running than are left for the others. One caller gets half of a [`Pool`], and two a third each.
 //! 2. Its running calls do not fill the window of the lane, or no other caller has used this node lately.
 //! 3. If the node is [late](crate::overload), the window applies to a single caller too. Forwarded calls then have a smaller one,
 //!    also if the leader is late, because it cannot read them slowly without delaying other callers.
@@ -30,7 +30,7 @@ const WINDOW_MIN: usize = 128;
 const PROPOSALS_PER_WINDOW: usize = 32;
 
 /// The window for forwarded calls while this node or the leader is late. Each costs several times as much as a call on a stream.
-const LATE_FORWARD_WINDOW: usize = 16;
+const OVERLOAD_FORWARD_WINDOW: usize = 16;
 
 /// Renewals share log entries, and must keep up even if commits are slow.
 const RENEWAL_WINDOWS: usize = 16;
@@ -67,41 +67,41 @@ impl From<CallerKey> for u64 {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::api) enum Step {
     /// To be executed by this leader. It counts as `weight` calls.
-    Execute { weight: usize, is_late: bool },
+    Execute { weight: usize, is_overloaded: bool },
     /// To be forwarded to the leader of `term`. It does not wait for calls to an earlier leader, which may hang.
-    Forward { term: u64, is_late: bool },
+    Forward { term: u64, is_overloaded: bool },
 }
 
 /// The turns at one node. Clones share them.
 #[derive(Clone, Debug)]
-pub(super) struct Turns(Arc<Mutex<State>>);
+pub(super) struct FairQueue(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
     /// By step and priority.
-    lanes: [[Lane; 3]; 2],
+    pools: [[Pool; 3]; 2],
     last_caller: Option<CallerKey>,
     shared_until: Option<Instant>,
 }
 
 /// Calls that share a limit.
 #[derive(Debug)]
-struct Lane {
-    size: usize,
+struct Pool {
+    capacity: usize,
     /// The most running calls of one caller, while the node is shared.
     window: usize,
     /// The same while a node is late.
-    late_window: usize,
+    overload_window: usize,
     /// As of the newest call.
-    is_late: bool,
+    is_overloaded: bool,
     running: usize,
     /// By caller and term. Only callers with running calls have an entry.
-    callers: BTreeMap<(CallerKey, u64), Calls>,
+    callers: BTreeMap<(CallerKey, u64), CallerQueue>,
 }
 
 /// The calls of one caller in one lane.
 #[derive(Debug, Default)]
-struct Calls {
+struct CallerQueue {
     running: usize,
     /// With their weights.
     waiting: VecDeque<(oneshot::Sender<()>, usize)>,
@@ -114,14 +114,14 @@ struct Calls {
 struct Place {
     step: usize,
     priority: Priority,
-    queue: (CallerKey, u64),
+    key: (CallerKey, u64),
     weight: usize,
 }
 
 /// The place of a call: in the queue of its caller, and then among the running calls. Dropping it gives it up.
 #[derive(Debug)]
 pub(in crate::api) struct Turn<'a> {
-    turns: &'a Turns,
+    queue: &'a FairQueue,
     place: Place,
     /// `None` once the call knows that it runs.
     start: Option<oneshot::Receiver<()>>,
@@ -129,31 +129,31 @@ pub(in crate::api) struct Turn<'a> {
     pub(in crate::api) is_unfinished: bool,
 }
 
-impl Turns {
+impl FairQueue {
     pub(super) fn new(calls_max: usize, proposals_max: usize) -> Self {
         let window = WINDOW_MIN.max(proposals_max / PROPOSALS_PER_WINDOW);
-        let lane = |size, late_window, windows| Lane {
-            size,
+        let pool = |capacity, overload_window, windows| Pool {
+            capacity,
             window: window * windows,
-            late_window: late_window * windows,
-            is_late: false,
+            overload_window: overload_window * windows,
+            is_overloaded: false,
             running: 0,
             callers: BTreeMap::new(),
         };
-        let lanes = |[normal, high, renewal]: [usize; 3], late_window: usize| {
-            let renewals = lane(renewal, late_window, RENEWAL_WINDOWS);
+        let pools = |[normal, high, renewal]: [usize; 3], overload_window: usize| {
+            let renewals = pool(renewal, overload_window, RENEWAL_WINDOWS);
             [
-                lane(normal, late_window, 1),
-                lane(high, late_window, 1),
+                pool(normal, overload_window, 1),
+                pool(high, overload_window, 1),
                 renewals,
             ]
         };
         // Renewals and releases share one limit on calls.
         let executed = [proposals_max.min(calls_max), calls_max / 2, calls_max / 2];
-        Turns(Arc::new(Mutex::new(State {
-            lanes: [
-                lanes(executed, window),
-                lanes(FORWARDED_MAX, LATE_FORWARD_WINDOW),
+        FairQueue(Arc::new(Mutex::new(State {
+            pools: [
+                pools(executed, window),
+                pools(FORWARDED_MAX, OVERLOAD_FORWARD_WINDOW),
             ],
             last_caller: None,
             shared_until: None,
@@ -168,24 +168,30 @@ impl Turns {
         priority: Priority,
         now: Instant,
     ) -> Turn<'_> {
-        let (step, term, weight, is_late) = match step {
-            Step::Execute { weight, is_late } => (0, 0, weight, is_late),
-            Step::Forward { term, is_late } => (1, term, 1, is_late),
+        let (step, term, weight, is_overloaded) = match step {
+            Step::Execute {
+                weight,
+                is_overloaded,
+            } => (0, 0, weight, is_overloaded),
+            Step::Forward {
+                term,
+                is_overloaded,
+            } => (1, term, 1, is_overloaded),
         };
         let place = Place {
             step,
             priority,
-            queue: (caller, term),
+            key: (caller, term),
             weight,
         };
         let mut state = self.lock();
         state.record_caller(caller, now);
-        let (lane, is_shared) = state.lane(place);
-        lane.is_late = is_late;
+        let (pool, is_shared) = state.pool(place);
+        pool.is_overloaded = is_overloaded;
         Turn {
-            turns: self,
+            queue: self,
             place,
-            start: lane.enter(place, is_shared),
+            start: pool.enter(place, is_shared),
             is_unfinished: false,
         }
     }
@@ -193,8 +199,8 @@ impl Turns {
     async fn leave_later(self, place: Place) {
         tokio::time::sleep(UNFINISHED_FOR).await;
         let mut state = self.lock();
-        let (lane, is_shared) = state.lane(place);
-        lane.leave(place, is_shared);
+        let (pool, is_shared) = state.pool(place);
+        pool.leave(place, is_shared);
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -213,19 +219,19 @@ impl State {
     }
 
     /// Also returns whether the node is shared.
-    fn lane(&mut self, place: Place) -> (&mut Lane, bool) {
-        let lane = &mut self.lanes[place.step][place.priority as usize];
-        (lane, self.shared_until.is_some())
+    fn pool(&mut self, place: Place) -> (&mut Pool, bool) {
+        let pool = &mut self.pools[place.step][place.priority as usize];
+        (pool, self.shared_until.is_some())
     }
 }
 
-impl Lane {
+impl Pool {
     /// Whether a caller with so many running calls may start another. Its first always starts. So a waiting call has a
     /// running one before it, whose end checks again.
     fn admits(&self, running: usize, is_shared: bool) -> bool {
-        let free = self.size.saturating_sub(self.running);
-        let fits_window = match self.is_late {
-            true => running < self.late_window,
+        let free = self.capacity.saturating_sub(self.running);
+        let fits_window = match self.is_overloaded {
+            true => running < self.overload_window,
             false => running < self.window || !is_shared,
         };
         running == 0 || (running < free && fits_window)
@@ -234,9 +240,9 @@ impl Lane {
     /// Returns `None` if the call starts at once.
     fn enter(&mut self, place: Place, is_shared: bool) -> Option<oneshot::Receiver<()>> {
         let has_turn =
-            |calls: &Calls| calls.waiting.is_empty() && self.admits(calls.running, is_shared);
-        let starts = self.callers.get(&place.queue).is_none_or(has_turn);
-        let calls = self.callers.entry(place.queue).or_default();
+            |calls: &CallerQueue| calls.waiting.is_empty() && self.admits(calls.running, is_shared);
+        let starts = self.callers.get(&place.key).is_none_or(has_turn);
+        let calls = self.callers.entry(place.key).or_default();
         if starts {
             calls.running += place.weight;
             self.running += place.weight;
@@ -249,7 +255,7 @@ impl Lane {
 
     /// Ends a running call, and starts the next ones of its caller.
     fn leave(&mut self, place: Place, is_shared: bool) {
-        let Some(mut calls) = self.callers.remove(&place.queue) else {
+        let Some(mut calls) = self.callers.remove(&place.key) else {
             return;
         };
         calls.running -= place.weight;
@@ -264,13 +270,13 @@ impl Lane {
             }
         }
         if calls.running > 0 {
-            self.callers.insert(place.queue, calls);
+            self.callers.insert(place.key, calls);
         }
     }
 
     /// Counts a waiting call that has given up. Behind calls that hang, the queue would otherwise grow without bound.
     fn abandon(&mut self, place: Place) {
-        let Some(calls) = self.callers.get_mut(&place.queue) else {
+        let Some(calls) = self.callers.get_mut(&place.key) else {
             return;
         };
         calls.abandoned += 1;
@@ -301,17 +307,17 @@ impl Drop for Turn<'_> {
         if self.is_unfinished
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(self.turns.clone().leave_later(self.place));
+            runtime.spawn(self.queue.clone().leave_later(self.place));
             return;
         }
-        let mut state = self.turns.lock();
-        let (lane, is_shared) = state.lane(self.place);
+        let mut state = self.queue.lock();
+        let (pool, is_shared) = state.pool(self.place);
         // The call may have been started before it has noticed.
         let start = self.start.take();
         if start.is_none_or(|mut start| start.try_recv().is_ok()) {
-            lane.leave(self.place, is_shared);
+            pool.leave(self.place, is_shared);
         } else {
-            lane.abandon(self.place);
+            pool.abandon(self.place);
         }
     }
 }
@@ -325,16 +331,16 @@ mod tests {
 
     const EXECUTE: Step = Step::Execute {
         weight: 1,
-        is_late: false,
+        is_overloaded: false,
     };
 
-    fn take<'a>(turns: &'a Turns, caller: &str, priority: Priority) -> Turn<'a> {
+    fn take<'a>(queue: &'a FairQueue, caller: &str, priority: Priority) -> Turn<'a> {
         let caller = CallerKey::new(caller, None);
-        turns.take(caller, EXECUTE, priority, clock::now())
+        queue.take(caller, EXECUTE, priority, clock::now())
     }
 
-    fn burst<'a>(turns: &'a Turns, caller: &str, count: usize) -> Vec<Turn<'a>> {
-        let calls = (0..count).map(|_| take(turns, caller, Priority::Normal));
+    fn burst<'a>(queue: &'a FairQueue, caller: &str, count: usize) -> Vec<Turn<'a>> {
+        let calls = (0..count).map(|_| take(queue, caller, Priority::Normal));
         calls.collect()
     }
 
@@ -345,26 +351,32 @@ mod tests {
 
     #[test]
     fn each_caller_leaves_as_much_to_the_others_as_it_takes() {
-        let turns = Turns::new(16, 16);
-        let mut bursts = ["a", "b", "c", "d", "e", "f"].map(|caller| burst(&turns, caller, 20));
+        let queue = FairQueue::new(16, 16);
+        let mut bursts = ["a", "b", "c", "d", "e", "f"].map(|caller| burst(&queue, caller, 20));
         let shares = bursts.each_mut().map(|calls| running(calls));
         assert_eq!(shares, [8, 4, 2, 1, 1, 1]);
     }
 
     #[test]
-    fn a_late_node_runs_few_calls_even_of_its_only_caller() {
+    fn an_overloaded_node_runs_few_calls_even_of_its_only_caller() {
         let caller = CallerKey::new("a", None);
-        for (is_late, expected) in [
+        for (is_overloaded, expected) in [
             (false, [512, 512]),
-            (true, [WINDOW_MIN, LATE_FORWARD_WINDOW]),
+            (true, [WINDOW_MIN, OVERLOAD_FORWARD_WINDOW]),
         ] {
-            let turns = Turns::new(1_024, 1_024);
+            let queue = FairQueue::new(1_024, 1_024);
             let steps = [
-                Step::Execute { weight: 1, is_late },
-                Step::Forward { term: 1, is_late },
+                Step::Execute {
+                    weight: 1,
+                    is_overloaded,
+                },
+                Step::Forward {
+                    term: 1,
+                    is_overloaded,
+                },
             ];
             let counts = steps.map(|step| {
-                let take = |_| turns.take(caller, step, Priority::Normal, clock::now());
+                let take = |_| queue.take(caller, step, Priority::Normal, clock::now());
                 running(&mut (0..600).map(take).collect::<Vec<_>>())
             });
             assert_eq!(counts, expected);
@@ -372,54 +384,54 @@ mod tests {
     }
 
     #[test]
-    fn each_priority_and_step_has_a_lane() {
-        let (turns, caller) = (Turns::new(2, 2), CallerKey::new("a", None));
+    fn each_priority_and_step_has_a_pool() {
+        let (queue, caller) = (FairQueue::new(2, 2), CallerKey::new("a", None));
         let calls = [
             EXECUTE,
             Step::Forward {
                 term: 1,
-                is_late: false,
+                is_overloaded: false,
             },
         ]
         .map(|step| {
             [Priority::Normal, Priority::High, Priority::Renewal]
-                .map(|priority| turns.take(caller, step, priority, clock::now()))
+                .map(|priority| queue.take(caller, step, priority, clock::now()))
         });
         assert!(calls.iter().flatten().all(Turn::is_running));
-        assert!(!take(&turns, "a", Priority::Renewal).is_running());
+        assert!(!take(&queue, "a", Priority::Renewal).is_running());
     }
 
     #[test]
     fn the_window_applies_only_while_callers_share_the_node() {
-        let turns = Turns::new(32_768, 4_096);
-        assert_eq!(running(&mut burst(&turns, "busy", 3_000)), 2_048);
-        drop(take(&turns, "quiet", Priority::Renewal));
-        let mut calls = burst(&turns, "busy", 129);
+        let queue = FairQueue::new(32_768, 4_096);
+        assert_eq!(running(&mut burst(&queue, "busy", 3_000)), 2_048);
+        drop(take(&queue, "quiet", Priority::Renewal));
+        let mut calls = burst(&queue, "busy", 129);
         assert_eq!(running(&mut calls), 128);
         calls.remove(0);
         assert_eq!(running(&mut calls), 128, "the next call has started");
         let (busy, later) = (CallerKey::new("busy", None), clock::now() + SHARED_FOR);
-        let alone = turns.take(busy, EXECUTE, Priority::Normal, later);
+        let alone = queue.take(busy, EXECUTE, Priority::Normal, later);
         assert!(alone.is_running());
     }
 
     #[test]
     fn the_window_grows_with_the_proposals_and_is_larger_for_renewals() {
-        let turns = Turns::new(32_768, 8_192);
-        drop(take(&turns, "quiet", Priority::Normal));
-        assert_eq!(running(&mut burst(&turns, "busy", 300)), 256);
-        let renewals = (0..4_100).map(|_| take(&turns, "busy", Priority::Renewal));
+        let queue = FairQueue::new(32_768, 8_192);
+        drop(take(&queue, "quiet", Priority::Normal));
+        assert_eq!(running(&mut burst(&queue, "busy", 300)), 256);
+        let renewals = (0..4_100).map(|_| take(&queue, "busy", Priority::Renewal));
         assert_eq!(running(&mut renewals.collect::<Vec<_>>()), 4_096);
     }
 
     #[test]
     fn a_heavy_call_counts_as_several() {
-        let (turns, caller) = (Turns::new(40, 16), CallerKey::new("a", None));
+        let (queue, caller) = (FairQueue::new(40, 16), CallerKey::new("a", None));
         let heavy = Step::Execute {
             weight: 4,
-            is_late: false,
+            is_overloaded: false,
         };
-        let take = |_| turns.take(caller, heavy, Priority::Renewal, clock::now());
+        let take = |_| queue.take(caller, heavy, Priority::Renewal, clock::now());
         let mut calls: Vec<_> = (0..5).map(take).collect();
         assert_eq!(running(&mut calls), 3);
         calls.remove(0);
@@ -428,13 +440,13 @@ mod tests {
 
     #[test]
     fn calls_to_a_new_leader_do_not_wait_for_those_to_the_old_one() {
-        let (turns, caller) = (Turns::new(16, 16), CallerKey::new("a", None));
+        let (queue, caller) = (FairQueue::new(16, 16), CallerKey::new("a", None));
         let take = |term| {
-            turns.take(
+            queue.take(
                 caller,
                 Step::Forward {
                     term,
-                    is_late: false,
+                    is_overloaded: false,
                 },
                 Priority::Normal,
                 clock::now(),
@@ -447,8 +459,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_unfinished_call_keeps_its_turn_for_a_while() {
-        let turns = Turns::new(2, 2);
-        let mut calls = burst(&turns, "a", 2);
+        let queue = FairQueue::new(2, 2);
+        let mut calls = burst(&queue, "a", 2);
         calls.remove(0).is_unfinished = true;
         assert_eq!(running(&mut calls), 0);
         calls[0].wait().await;
@@ -456,12 +468,12 @@ mod tests {
 
     #[test]
     fn calls_that_give_up_leave_nothing_behind() {
-        let turns = Turns::new(2, 2);
-        let mut calls = burst(&turns, "a", 5);
-        (0..1_000).for_each(|_| drop(take(&turns, "a", Priority::Normal)));
-        let queued = |calls: &Calls| calls.waiting.len();
+        let queue = FairQueue::new(2, 2);
+        let mut calls = burst(&queue, "a", 5);
+        (0..1_000).for_each(|_| drop(take(&queue, "a", Priority::Normal)));
+        let queued = |calls: &CallerQueue| calls.waiting.len();
         assert!(
-            turns.lock().lanes[0][0]
+            queue.lock().pools[0][0]
                 .callers
                 .values()
                 .map(queued)
@@ -474,8 +486,8 @@ mod tests {
         calls.remove(0);
         assert_eq!(running(&mut calls), 1);
         drop(calls);
-        let lane = &turns.lock().lanes[0][0];
-        assert_eq!((lane.running, lane.callers.len()), (0, 0));
+        let pool = &queue.lock().pools[0][0];
+        assert_eq!((pool.running, pool.callers.len()), (0, 0));
     }
 
     #[test]

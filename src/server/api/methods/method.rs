@@ -89,7 +89,7 @@ pub(in crate::api) trait Method: Declared + Send + Sync + 'static {
     }
 
     /// Returns the priority and the weight of the call in the fair queue. An ordinary call has the weight 1.
-    fn turn(_backend: &Backend, validated: &Self::Validated) -> (Priority, usize) {
+    fn priority_and_weight(_backend: &Backend, validated: &Self::Validated) -> (Priority, usize) {
         (
             Self::PRIORITY,
             1 + Self::page_size(validated) / ITEMS_PER_CALL,

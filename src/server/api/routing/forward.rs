@@ -58,10 +58,10 @@ impl LeaderRouter {
     async fn turn_to_forward(&self, call: &TurnRequest<'_>) -> Result<Turn<'_>, CallError> {
         let mut leadership = self.node.leadership().clone();
         let term = leadership.borrow_and_update().term;
-        let is_late = self.node.raft().is_forwarding_late(call.received_at);
+        let is_overloaded = self.node.raft().is_forwarding_overloaded(call.received_at);
         tokio::select! {
             biased;
-            turn = self.admission.capacity().turn(call, Step::Forward { term, is_late }) => Ok(turn?),
+            turn = self.admission.capacity().turn(call, Step::Forward { term, is_overloaded }) => Ok(turn?),
             _ = leadership.changed() => Err(CallError::NotLeader(None)),
         }
     }
@@ -86,7 +86,7 @@ impl LeaderRouter {
         let result = async {
             let _permit = self.admission.capacity().start(M::PRIORITY)?;
             let validated = M::validate(&request)?;
-            let (priority, weight) = M::turn(&self.backend, &validated);
+            let (priority, weight) = M::priority_and_weight(&self.backend, &validated);
             let call = TurnRequest {
                 caller,
                 client: None,

@@ -69,7 +69,7 @@ impl LeaderRouter {
         waiting: &mut Option<WaitHandle>,
     ) -> Result<M::Response, Status> {
         let leader_deadline = context.deadline.min(context.received_at + LEADER_WAIT_MAX);
-        let (priority, weight) = M::turn(&self.backend, validated);
+        let (priority, weight) = M::priority_and_weight(&self.backend, validated);
         let call = TurnRequest {
             caller: context.caller,
             client: context.origin.client,
@@ -114,8 +114,11 @@ impl LeaderRouter {
         call: &TurnRequest<'_>,
         weight: usize,
     ) -> Result<M::Response, CallError> {
-        let is_late = self.node.raft().lateness().is_late(call.received_at);
-        let step = Step::Execute { weight, is_late };
+        let is_overloaded = self.node.raft().overload().is_overloaded(call.received_at);
+        let step = Step::Execute {
+            weight,
+            is_overloaded,
+        };
         let mut turn = self.admission.capacity().turn(call, step).await?;
         let execution = Execution {
             caller: call.caller,

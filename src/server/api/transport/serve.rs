@@ -115,7 +115,7 @@ pub(crate) async fn serve_on(
     shutdown: CancellationToken,
 ) {
     let connection_limit = api.connection_limit.clone();
-    let backpressure = Some(Backpressure::new(api.node.raft().lateness().clone()));
+    let backpressure = Some(Backpressure::new(api.node.raft().overload().clone()));
     let mut router = router(api.clone(), health);
     if let Some(access) = api.admission.access_control().cloned() {
         router = router.with_token_check(Box::new(move |headers| access.check_token(headers)));

@@ -28,7 +28,7 @@ use std::{
 
 use tokio::sync::oneshot;
 
-use crate::{clock, overload::Lateness};
+use crate::{clock, overload::OverloadDetector};
 use queue::{Group, ReadQueue};
 
 pub(crate) use load::ConnectionLoad;
@@ -59,7 +59,7 @@ pub(crate) struct Backpressure(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    lateness: Lateness,
+    overload: OverloadDetector,
     /// Negative if the last reads have exceeded it.
     allowance: AtomicIsize,
     /// `Some` while the task runs that hands out reads.
@@ -67,9 +67,9 @@ struct Shared {
 }
 
 impl Backpressure {
-    pub(crate) fn new(lateness: Lateness) -> Self {
+    pub(crate) fn new(overload: OverloadDetector) -> Self {
         Backpressure(Arc::new(Shared {
-            lateness,
+            overload,
             allowance: AtomicIsize::new(ALLOWANCE_BYTES),
             queue: Mutex::default(),
         }))
@@ -94,7 +94,7 @@ impl Backpressure {
     async fn hand_out_reads(self) {
         loop {
             let is_idle = let_others_run().await;
-            let is_delayed = self.0.lateness.is_delayed(clock::now());
+            let is_delayed = self.0.overload.is_delayed(clock::now());
             let reads = match (is_delayed, is_idle) {
                 (false, _) => READS_ON_TIME,
                 (true, true) => READS_WHEN_IDLE,
@@ -160,7 +160,7 @@ impl ReadGate {
     ) -> Poll<Option<usize>> {
         if self.needs_request() {
             ready!(poll_data(context));
-            if self.port.0.lateness.is_late(clock::now()) {
+            if self.port.0.overload.is_overloaded(clock::now()) {
                 ready!(self.load.poll_short_backlog(context));
             }
             self.requested = Some(self.port.request_read(Group::Caller(self.load.caller())));

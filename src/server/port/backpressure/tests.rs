@@ -6,11 +6,11 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 /// A connection of a port that has used up its allowance.
 fn connection(is_delayed: bool) -> ReadGate {
-    let lateness = Lateness::new();
+    let overload = OverloadDetector::new();
     if is_delayed {
-        lateness.record_delayed(clock::now() + HOUR);
+        overload.record_delayed(clock::now() + HOUR);
     }
-    let mut reads = ReadGate::new(Backpressure::new(lateness), Arc::default());
+    let mut reads = ReadGate::new(Backpressure::new(overload), Arc::default());
     assert_eq!(try_read(&mut reads), Poll::Ready(None));
     reads.record_read(ALLOWANCE_BYTES.cast_unsigned());
     reads
@@ -82,11 +82,11 @@ async fn a_node_that_is_never_idle_still_reads() {
 }
 
 #[tokio::test]
-async fn a_late_node_does_not_read_behind_the_backlog_of_one_caller() {
-    for (is_late, callers, is_read) in [(true, 1, false), (true, 2, true), (false, 1, true)] {
+async fn an_overloaded_node_does_not_read_behind_the_backlog_of_one_caller() {
+    for (is_overloaded, callers, is_read) in [(true, 1, false), (true, 2, true), (false, 1, true)] {
         let mut reads = connection(true);
-        if is_late {
-            reads.port.0.lateness.record_late(clock::now() + HOUR);
+        if is_overloaded {
+            reads.port.0.overload.record_overloaded(clock::now() + HOUR);
         }
         let load = Arc::clone(&reads.load);
         (0..callers).for_each(|caller| load.record_caller(100 + caller));

@@ -8,38 +8,39 @@ use tonic::{Code, ConnectError, Response, Status, metadata::MetadataValue};
 
 use super::{Network, connections::Traffic, refusal::REFUSAL_KEY};
 use crate::{
-    overload::Lateness,
+    overload::OverloadDetector,
     peer_v1 as wire,
     peer_v1::forward_reply::Outcome,
     raft::{ForwardError, ForwardStatus, ForwardedCall, LeaderHint, liveness::CurrentLeader},
 };
 
 /// A late leader adds this header to its replies, and the follower then forwards fewer calls at a time.
-const LATE_KEY: &str = "fencepost-late";
+const OVERLOADED_KEY: &str = "fencepost-late";
 
 impl Network {
-    pub(in crate::raft) fn lateness(&self) -> &Lateness {
-        &self.lateness
+    pub(in crate::raft) fn overload(&self) -> &OverloadDetector {
+        &self.overload
     }
 
-    pub(in crate::raft) fn is_forwarding_late(&self, now: std::time::Instant) -> bool {
-        self.lateness.is_late(now) || self.leader_lateness.is_late(now)
+    pub(in crate::raft) fn is_forwarding_overloaded(&self, now: std::time::Instant) -> bool {
+        self.overload.is_overloaded(now) || self.leader_overload.is_overloaded(now)
     }
 
     /// The leader's reply to a forwarded call.
     pub(in crate::raft) fn forward_reply(&self, outcome: Outcome) -> Response<wire::ForwardReply> {
         let outcome = Some(outcome);
         let mut reply = Response::new(wire::ForwardReply { outcome });
-        if self.lateness.is_late(self.local.now().into()) {
+        if self.overload.is_overloaded(self.local.now().into()) {
             let value = MetadataValue::from_static("1");
-            reply.metadata_mut().insert(LATE_KEY, value);
+            reply.metadata_mut().insert(OVERLOADED_KEY, value);
         }
         reply
     }
 
     fn read_forward_reply(&self, reply: Response<wire::ForwardReply>) -> wire::ForwardReply {
-        if reply.metadata().contains_key(LATE_KEY) {
-            self.leader_lateness.record_late(self.local.now().into());
+        if reply.metadata().contains_key(OVERLOADED_KEY) {
+            self.leader_overload
+                .record_overloaded(self.local.now().into());
         }
         reply.into_inner()
     }

@@ -44,7 +44,7 @@ use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    overload::Lateness,
+    overload::OverloadDetector,
     peer_v1 as wire,
     raft::{
         base::ShutdownReason,
@@ -81,9 +81,9 @@ pub(super) struct Network {
     shutdown_reason: ShutdownReason,
     connections: Arc<PeerConnections>,
     unanswered_probes: Arc<UnansweredProbes>,
-    lateness: Lateness,
+    overload: OverloadDetector,
     /// From its replies to forwarded calls.
-    leader_lateness: Lateness,
+    leader_overload: OverloadDetector,
     /// The last entry for whose commit a caller at a follower waits.
     awaited_index: watch::Sender<u64>,
     closed: CancellationToken,
@@ -109,8 +109,8 @@ impl Network {
             liveness,
             shutdown_reason,
             unanswered_probes: Arc::default(),
-            lateness: Lateness::new(),
-            leader_lateness: Lateness::new(),
+            overload: OverloadDetector::new(),
+            leader_overload: OverloadDetector::new(),
             awaited_index: watch::Sender::default(),
             closed: CancellationToken::new(),
             outgoing_snapshots,

@@ -26,7 +26,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::{net::TcpListener, sync::watch::Receiver, time::timeout};
 
 use crate::{
-    overload::Lateness,
+    overload::OverloadDetector,
     port::{ConnectionCounts, Listener},
     raft::{
         AppliedCommand, AppliedMembership, ChangeError, ClusterContact, FatalError, ForwardError,
@@ -205,14 +205,14 @@ impl RaftNode {
         network.forward(leader, call, deadline.into()).await
     }
 
-    /// How late this node runs, once [`Lateness::measure`] is running.
-    pub(crate) fn lateness(&self) -> &Lateness {
-        self.groups.network.lateness()
+    /// How late this node runs, once [`OverloadDetector::measure`] is running.
+    pub(crate) fn overload(&self) -> &OverloadDetector {
+        self.groups.network.overload()
     }
 
     /// Whether this node is late, or the leader to which it forwards calls.
-    pub(crate) fn is_forwarding_late(&self, now: Instant) -> bool {
-        self.groups.network.is_forwarding_late(now)
+    pub(crate) fn is_forwarding_overloaded(&self, now: Instant) -> bool {
+        self.groups.network.is_forwarding_overloaded(now)
     }
 
     /// Lets the followers apply the entry at `index` at once, because a caller waits for it there.

@@ -65,7 +65,7 @@ impl Method for Acquire {
     }
 
     /// After a failover, thousands of waiters repeat their requests. Each may have a grant by now, whose lease runs.
-    fn turn(backend: &Backend, validated: &Self::Validated) -> (Priority, usize) {
+    fn priority_and_weight(backend: &Backend, validated: &Self::Validated) -> (Priority, usize) {
         match backend.is_returning_waiter(validated) {
             true => (Priority::Renewal, 1),
             false => (Self::PRIORITY, 1),

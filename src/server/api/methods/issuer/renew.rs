@@ -33,7 +33,7 @@ impl Method for Renew {
     }
 
     /// Large calls count as several, or one caller could fill many entries before the renewal of another.
-    fn turn(_backend: &Backend, validated: &Self::Validated) -> (Priority, usize) {
+    fn priority_and_weight(_backend: &Backend, validated: &Self::Validated) -> (Priority, usize) {
         (Self::PRIORITY, 1 + validated.len() / 2)
     }
 
