@@ -9,8 +9,8 @@
 //! ```text
 //! gRPC ───┐              ┌─ admission: capacity, rights
 //! stream ─┼─ transport ─ call
-//! JSON ───┘              └─ routing ─ admission: turns ─┬─ on the leader: methods ─ admission: quotas ─ Raft
-//!                                                       └─ on a follower: forwarded to the leader's routing
+//! JSON ───┘              └─ routing ─ admission: fair queue ─┬─ on the leader: methods ─ admission: quotas ─ Raft
+//!                                                            └─ on a follower: forwarded to the leader's routing
 //! ```
 //!
 //! # Map
@@ -21,7 +21,7 @@
 //! | group | job | main type |
 //! |---|---|---|
 //! | `base` | The errors, deadlines and checks of fields that all groups share, and a view of this node. | `NodeView` |
-//! | `admission` | Decides whether a call may run, and when: rights, capacity, turns and quotas. | `Admission` |
+//! | `admission` | Decides whether a call may run, and when: rights, capacity, fair queuing and quotas. | `Admission` |
 //! | `methods` | Converts each request to a command or a read, and the outcome to a response. | `Method`, `Backend` |
 //! | `routing` | Finds the leader, and forwards calls to it. | `LeaderRouter` |
 //! | `call` | The steps that every call takes, in their order. | `CallPath` |
@@ -33,7 +33,7 @@
 //!
 //! - Only the caller repeats a call that may have taken effect.
 //! - A call can be cancelled at every `await`. What must outlast it, such as a proposal that counts for a quota, has a task.
-//! - One caller's load must not cost another its lease. Renewals and releases share no capacity and no turns with
+//! - One caller's load must not cost another its lease. Renewals and releases share no capacity and no queue with
 //!   other calls.
 //! - No caller can keep a node from stopping. A watch holds nothing that the node must release, and a pipeline ends soon.
 //!
@@ -41,7 +41,7 @@
 //!
 //! - Only the node that receives a call checks its rights. The leader trusts it, so a right has ended only when the access
 //!   file of every node lacks it.
-//! - Turns and capacity are local to a node. There is no rate limit for a caller across the cluster.
+//! - Fair queuing and capacity are local to a node. There is no rate limit for a caller across the cluster.
 //! - JSON offers six calls, and no watches.
 
 mod admission;

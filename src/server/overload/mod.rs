@@ -1,15 +1,45 @@
-//! Decides whether a node lacks CPU time, and says so in its log.
+//! Detects that a node is overloaded, by measuring its *scheduling delay*, also known as event loop lag.
 //!
-//! Such a node does everything late: its tasks wait behind each other, or the kernel stops it until its quota is renewed.
-//! One regular timer sees both causes. The longer its delays last, the more follows from them:
+//! Raft and all calls share one runtime. Suppose that a leader completes 10,000 calls a second, and reads 20,000 at once. Its
+//! next heartbeat then waits 2 s behind them, and the followers campaign after at most 0.7 s. The clients retry at the new
+//! leader, and overload that one too. To prevent this, a node must notice early that it lacks CPU time, and accept less work.
+//!
+//! # Why a timer measures the lack of CPU time
+//!
+//! One task sleeps for 25 ms again and again, and notes how late it wakes up. Once such a *tick* is due, the task needs no
+//! disk and no network, but only a thread to run on. So its delay is the time that a task has waited for a CPU, and heartbeats
+//! and renewals wait about as long. The cause makes no difference: other tasks may be ahead of it, other processes may occupy
+//! the cores, or the kernel may stop the process until its CPU quota is renewed.
+//!
+//! CPU utilization would not show this. A node that uses a whole core is healthy if its queue is short, and a node that has
+//! used up its quota looks almost idle while it cannot run.
+//!
+//! # States
+//!
+//! A tick is *late* if its delay is above 25 ms. The longer the delays last, the more the node does about them:
 //!
 //! | the node is | if | then |
 //! |---|---|---|
-//! | *delayed* | the next tick is late, or two were within a second | it reads from its clients in rotation, which costs little |
-//! | *late*; the manual says *overloaded* | those ticks add up to a quarter of the second | it also runs and forwards fewer calls |
-//! | *short of CPU time* | it was late in four of the last ten seconds | its log and its status warn |
+//! | *delayed* | the pending tick is late already, or two ticks were late within a second | it reads from its clients in rotation (`port::backpressure`), which costs little |
+//! | *overloaded* | the delays of those ticks add up to 250 ms within the second | it also runs and forwards fewer calls (`api::admission::fair_queue`), which costs throughput |
+//! | *short of CPU time* | it was overloaded in four of the last ten seconds | its log and its status warn |
 //!
-//! Stalls that take a smaller share, as beside a noisy neighbour, leave the node enough time for all its work.
+//! For example, a busy node with a quota of 40 ms in each 100 ms has one tick in each period that is about 50 ms late. It is
+//! delayed after two periods, and overloaded after five or six. A noisy neighbour that delays two ticks a second by 55 ms
+//! each leaves the node enough time for all its work. That node is delayed, but never overloaded.
+//!
+//! # Invariants
+//!
+//! - **An overloaded node is also delayed**, so the cheap remedy always applies before or with the costly one.
+//! - **One late tick never makes a node overloaded**, however late it is. A healthy machine also stalls now and then.
+//! - **Both states end by themselves, a second after the last late tick that confirmed them.** If they ended with the first
+//!   punctual tick, the remedy would switch itself off as soon as it worked.
+//!
+//! The states only delay or refuse calls that have not started. So a wrong verdict costs throughput or latency, and never
+//! changes the outcome of a command.
+//!
+//! A suspended process, as after `SIGSTOP`, has late ticks too, but more CPU time would not help it. [`suspensions`] tells the
+//! two apart, so that the warnings name the right cause.
 
 mod suspensions;
 mod ticks;
@@ -39,7 +69,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) const CPU_ADVICE: &str = "give it more CPU time, at least a quarter of a core and no CPU limit, or reduce its load. \
      With less than a quarter of a core, start all nodes with --heartbeat 200ms --election-min 1s --election-max 2s";
 
-/// How late one node runs. Clones share it.
+/// Whether one node is delayed, overloaded or short of CPU time. Clones share it.
+///
+/// A follower has a second one for its leader. That one runs no timer, and learns of an overload from the leader's replies.
 #[derive(Clone, Debug)]
 pub(crate) struct OverloadDetector(Arc<Times>);
 
@@ -47,11 +79,14 @@ pub(crate) struct OverloadDetector(Arc<Times>);
 #[derive(Debug)]
 struct Times {
     start: Instant,
-    /// When the next tick is too late.
+    /// When the pending tick becomes late. `u64::MAX` until the timer starts.
     overdue_at: AtomicU64,
+    /// Never before `overloaded_until`.
     delayed_until: AtomicU64,
     overloaded_until: AtomicU64,
+    /// The sum of the delays of all ticks, each without [`DELAY_NORMAL`]. It only grows.
     total_delay: AtomicU64,
+    /// The verdict of the newest sample.
     is_short_of_cpu: AtomicBool,
 }
 
@@ -123,7 +158,7 @@ impl OverloadDetector {
         self.0.delayed_until.store(until, Ordering::Relaxed);
     }
 
-    /// Makes the node count as delayed and late for a [`PERIOD`].
+    /// Makes the node count as delayed and overloaded for a [`PERIOD`].
     pub(crate) fn record_overloaded(&self, now: Instant) {
         self.record_delayed(now);
         let until = self.moment(now + PERIOD);

@@ -11,14 +11,15 @@ pub(super) const DELAY_MAX: Duration = Duration::from_millis(25);
 /// How long a late tick counts.
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
 
-/// Late ticks make the node late from this sum on. A leader at its CPU limit has about twice as much.
+/// The node is overloaded if the delays of its late ticks add up to this. A leader at its CPU limit has about twice as much.
 pub(super) const DELAYS_MIN: Duration = PERIOD.checked_div(4).unwrap();
 
-/// A node is short of CPU time if it was late in this many samples among the last [`SAMPLES`].
+/// A node is short of CPU time if it was overloaded in this many samples among the last [`SAMPLES`].
 const OVERLOADED_SAMPLES_MIN: u32 = 4;
 const SAMPLES: u32 = 10;
 
-/// When each recent late tick was due, and when it came.
+/// When each recent late tick was due, and when it came, the oldest first. Each came less than a [`PERIOD`] before the newest
+/// one was due, or is the newest.
 #[derive(Default)]
 pub(super) struct LateTicks(Vec<(Instant, Instant)>);
 
@@ -38,7 +39,7 @@ impl LateTicks {
     }
 }
 
-/// One bit for each sample, the newest in the lowest.
+/// Whether the node was overloaded at each of the last [`SAMPLES`] samples. The lowest bit is the newest.
 #[derive(Default)]
 pub(super) struct OverloadSamples(u16);
 

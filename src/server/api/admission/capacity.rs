@@ -1,4 +1,4 @@
-//! Limits the number of concurrent calls at a node, and how long they wait for their [turn](super::fair_queue).
+//! Limits the number of concurrent calls at a node, and how long they wait for their turn in the [fair queue](super::fair_queue).
 //!
 //! The bytes that callers make the node hold are counted in `server/port`. Calls that wait in a queue are limited
 //! in `server/waits`, because they last long and would use up the capacity of the others.

@@ -1,15 +1,37 @@
-//! Lets callers take turns, so that a burst of one does not delay the calls of another.
+//! Fair queuing: each caller has its own queue, so that the burst of one caller does not delay the calls of another.
 //!
-//! Tasks, the log and the connection to the leader all serve in the order of arrival. A call that starts behind thousands
-//! of others waits for all of them, at every step. So a caller may have only some of its calls running, and the others wait
-//! here, where they delay only each other. Waiting costs no CPU time, unlike a refusal that the caller repeats at once.
+//! The runtime, the log and the connection to the leader all serve in the order of arrival. Suppose that a leader completes
+//! 10,000 calls a second, and a batch job sends 4,000 acquires at once. If they all started, the next renewal of another
+//! caller would wait 400 ms behind them. A job that keeps sending delays every renewal, and short leases expire.
 //!
-//! A call starts if both of these hold for its caller:
+//! So only some of a caller's calls may run at a time, here 128. The other 3,872 wait in the job's queue, where they delay
+//! only each other, and the renewal waits 13 ms. Waiting costs no CPU time, unlike a refusal that the caller repeats at once.
 //!
-//! 1. It has fewer calls running than are left for the others. One caller gets half of a [`Pool`], and two a third each.
-//! 2. Its running calls do not fill the window of the lane, or no other caller has used this node lately.
-//! 3. If the node is [late](crate::overload), the window applies to a single caller too. Forwarded calls then have a smaller one,
-//!    also if the leader is late, because it cannot read them slowly without delaying other callers.
+//! # When a call starts
+//!
+//! Calls count in one of six [`Pool`]s: one for each [`Priority`], both for the calls that this node executes and for those
+//! that it forwards. A call gets its *turn*, and starts, if its caller has no running call in that pool. Otherwise, it needs
+//! both of these conditions:
+//!
+//! 1. **Its caller has fewer running calls than the pool has free places.** This is the *dynamic threshold* by which network
+//!    switches share a buffer. In a pool of 4,096, one busy caller gets 2,048, and two settle at about 1,365 each. So room
+//!    remains for a new caller, although the node does not know how many callers there are.
+//! 2. **Its caller's running calls do not fill the *window***, which is 128 calls by default, and 16 times as many for
+//!    renewals. The window keeps the delay short, but also limits the caller's throughput. So it applies only while the node
+//!    is [overloaded](crate::overload) or *shared*, which means that two callers have used it in the last minute. The first
+//!    call of a second caller may therefore still wait behind half a pool.
+//!
+//! While a follower or its leader is overloaded, the window for forwarded calls is only 16. The leader cannot slow a caller
+//! down by reading less from the follower, because that connection carries the calls of all callers.
+//!
+//! # Invariant
+//!
+//! **Each waiting call has a running call ahead of it in the same queue.** A caller's first call always starts, and the end
+//! of a running call starts the next ones of its queue, in their order, and at least one if no other runs. So a queue
+//! advances whenever its own calls end, whatever other callers do. No round-robin scheduler has to visit the queues.
+//!
+//! The price is that a pool's capacity is no hard limit: first calls and heavy calls can exceed it. The hard limit on calls
+//! is in [`capacity`](super::capacity), which also refuses a call that has waited too long.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -29,7 +51,8 @@ const WINDOW_MIN: usize = 128;
 /// The window grows with `--max-in-flight`, which clusters with slow commits need to raise anyway.
 const PROPOSALS_PER_WINDOW: usize = 32;
 
-/// The window for forwarded calls while this node or the leader is late. Each costs several times as much as a call on a stream.
+/// The window for forwarded calls while this node or the leader is overloaded. Each costs several times as much as a call
+/// on a stream.
 const OVERLOAD_FORWARD_WINDOW: usize = 16;
 
 /// Renewals share log entries, and must keep up even if commits are slow.
@@ -42,10 +65,11 @@ const UNFINISHED_FOR: Duration = Duration::from_millis(200);
 /// How long a node counts as shared after two callers have used it. Most holders renew more often.
 const SHARED_FOR: Duration = Duration::from_secs(60);
 
-/// The sizes of the lanes of forwarded calls, by priority. Together they fit the 4,096 streams of the connection to the leader.
+/// The capacities of the pools of forwarded calls, by priority. Together they fit the 4,096 streams of the connection to the
+/// leader.
 const FORWARDED_MAX: [usize; 3] = [1_024, 1_024, 2_048];
 
-/// A caller of the access file, or without that file, the address of a client. Callers with the same hash share their turns.
+/// A caller of the access file, or without that file, the address of a client. Callers with the same hash share a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::api) struct CallerKey(u64);
 
@@ -63,53 +87,60 @@ impl From<CallerKey> for u64 {
     }
 }
 
-/// What a call needs its turn for, and whether a node that takes this step is late.
+/// What a call needs its turn for, and whether a node that takes this step is overloaded.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::api) enum Step {
-    /// To be executed by this leader. It counts as `weight` calls.
+    /// To be executed by this leader. It counts as `weight` calls, which must be at least 1.
     Execute { weight: usize, is_overloaded: bool },
     /// To be forwarded to the leader of `term`. It does not wait for calls to an earlier leader, which may hang.
     Forward { term: u64, is_overloaded: bool },
 }
 
-/// The turns at one node. Clones share them.
+/// The queues of all callers at one node. Clones share them.
 #[derive(Clone, Debug)]
 pub(super) struct FairQueue(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
-    /// By step and priority.
+    /// By step (execute, forward), and then by priority.
     pools: [[Pool; 3]; 2],
+    /// The caller of the newest call, in any pool.
     last_caller: Option<CallerKey>,
+    /// `Some` while the node is shared. The first call after this time clears it.
     shared_until: Option<Instant>,
 }
 
-/// Calls that share a limit.
+/// The calls of one step and priority. They share a capacity, and take none from other pools.
 #[derive(Debug)]
 struct Pool {
+    /// The free places are this number minus `running`, which may exceed it.
     capacity: usize,
-    /// The most running calls of one caller, while the node is shared.
+    /// While the node is shared, a caller with this many running calls starts no more.
     window: usize,
-    /// The same while a node is late.
+    /// Replaces `window` while `is_overloaded`, and then applies even if the node is not shared. At most `window`.
     overload_window: usize,
-    /// As of the newest call.
+    /// What the [`Step`] of the newest call has said.
     is_overloaded: bool,
+    /// Always the sum of `running` over `callers`.
     running: usize,
-    /// By caller and term. Only callers with running calls have an entry.
+    /// By caller and term; the term is 0 for executed calls. An entry exists exactly while it has running calls, so idle
+    /// callers use no memory.
     callers: BTreeMap<(CallerKey, u64), CallerQueue>,
 }
 
-/// The calls of one caller in one lane.
+/// The calls of one caller in one pool.
 #[derive(Debug, Default)]
 struct CallerQueue {
+    /// The sum of the weights of the calls that have started and not ended. Above 0 while this queue is in its pool.
     running: usize,
-    /// With their weights.
+    /// The oldest call first, each with its weight. A message on the sender starts the call, which counts as running from
+    /// then on. A closed sender belongs to a call that has given up.
     waiting: VecDeque<(oneshot::Sender<()>, usize)>,
     /// How many calls have given up since they were last removed from `waiting`.
     abandoned: usize,
 }
 
-/// Where a call counts, and as how many.
+/// The pool and the queue in which a call counts, and its weight.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     step: usize,
@@ -125,7 +156,8 @@ pub(in crate::api) struct Turn<'a> {
     place: Place,
     /// `None` once the call knows that it runs.
     start: Option<oneshot::Receiver<()>>,
-    /// The call may have left a proposal behind.
+    /// Whether the call may have left a proposal behind. It then counts for [`UNFINISHED_FOR`] after it is dropped. Set this
+    /// only on a running call.
     pub(in crate::api) is_unfinished: bool,
 }
 
@@ -226,8 +258,7 @@ impl State {
 }
 
 impl Pool {
-    /// Whether a caller with so many running calls may start another. Its first always starts. So a waiting call has a
-    /// running one before it, whose end checks again.
+    /// Whether a caller with so many running calls may start another. Always true for 0, which the invariant relies on.
     fn admits(&self, running: usize, is_shared: bool) -> bool {
         let free = self.capacity.saturating_sub(self.running);
         let fits_window = match self.is_overloaded {
@@ -269,6 +300,7 @@ impl Pool {
                 self.running += weight;
             }
         }
+        // Without a running call, the loop has emptied the queue, so no waiting call is dropped here.
         if calls.running > 0 {
             self.callers.insert(place.key, calls);
         }
@@ -295,7 +327,7 @@ impl Turn<'_> {
     /// Waits until the call may run.
     pub(super) async fn wait(&mut self) {
         if let Some(start) = &mut self.start {
-            // The lane drops no sender whose receiver is open.
+            // The pool drops no sender whose receiver is open.
             let _ = start.await;
             self.start = None;
         }
@@ -312,7 +344,8 @@ impl Drop for Turn<'_> {
         }
         let mut state = self.queue.lock();
         let (pool, is_shared) = state.pool(self.place);
-        // The call may have been started before it has noticed.
+        // The call may have been started before it has noticed. Calls are started under this lock, and the receiver closes
+        // under it too. So either the message has arrived and the call counts as running, or it never will.
         let start = self.start.take();
         if start.is_none_or(|mut start| start.try_recv().is_ok()) {
             pool.leave(self.place, is_shared);

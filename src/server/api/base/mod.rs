@@ -21,6 +21,6 @@ pub(super) enum Priority {
     /// Keeps or ends an existing grant. These calls have a separate limit, because load must not cause
     /// lost leases.
     High,
-    /// Like `High`, but with separate turns, because a lease runs while it waits.
+    /// Like `High`, but with a separate pool in the fair queue, because a lease runs while it waits.
     Renewal,
 }

@@ -1,4 +1,4 @@
-//! Reads less from clients while the node is [delayed or late](crate::overload).
+//! Reads less from clients while the node is [delayed or overloaded](crate::overload).
 //!
 //! The runtime runs its tasks in the order in which they become ready. If a node read all that its clients send, heartbeats
 //! and renewals would wait behind thousands of calls and handshakes. So the surplus stays in the sockets, where it costs nothing.
@@ -7,9 +7,9 @@
 //! - One task hands out reads, after it has let the tasks run that are ready. So Raft and the calls in progress go first.
 //!   It renews the allowance once no connection waits, unless the node is delayed.
 //! - Callers get reads in rotation, however many connections they have. All new TLS handshakes count as one caller ([`queue`]).
-//! - While the node is late, a connection gets no read as long as many of its calls wait for their turn in the API ([`load`]).
+//! - While the node is overloaded, a connection gets no read as long as many of its calls wait in the fair queue ([`load`]).
 //!
-//! The peer port has no backpressure. A late leader asks its followers to forward fewer calls instead.
+//! The peer port has no backpressure. An overloaded leader asks its followers to forward fewer calls instead.
 
 mod load;
 mod queue;

@@ -1,11 +1,37 @@
-//! A leader that cannot serve gives way to a voter that can.
+//! Transfers the leadership away from a leader with a *gray failure*: one that still sends heartbeats, but cannot serve.
 //!
 //! Raft replaces a leader only when its heartbeats stop. They continue if its disk is stuck or nearly full, if a firewall
-//! drops the calls to it, or if its large packets are lost. The leader knows the state of its disk. Of its network, it sees
-//! only symptoms: followers say that their calls get no response, or entries are not committed. Load and slow disks can have
-//! the same symptoms, so a test of the links decides (`network::links`).
+//! drops the calls to it, or if its large packets are lost. Suppose that the leader's network loses all packets above 1,400
+//! bytes. Its small heartbeats arrive every 50 ms, so no follower campaigns. But a batch of entries never arrives, so nothing
+//! is committed, and within 30 s every holder with the default TTL has lost its lock. The other two nodes could have served.
 //!
-//! The successor must be free of the fault (`successor`). So the leadership does not move back and forth, and stays if all have the fault.
+//! So the leader watches itself, and starts a *leadership transfer* (section 3.10 of Ongaro's dissertation on Raft). Each
+//! transfer interrupts the cluster, so a test must first confirm the symptom. The times are those of the default settings:
+//!
+//! | symptom | test | action |
+//! |---|---|---|
+//! | A write to the leader's disk has not ended after 3 s. | The disk is still stuck 100 ms later. After a pause of the whole process, a write only looks old. | Transfer to a voter whose disk works. |
+//! | The leader's disk is nearly full. | It still is 1.5 s later. By then, the followers have checked their own disks. | The same. |
+//! | Too many followers report that their calls to the leader get no response: the rest are no majority. | The symptom lasts through two tests of the links, and in both the leader lacks working links to a majority. | Transfer to a voter that has such links. Do not campaign for 2.1 s, because this node could win again. |
+//! | The oldest uncommitted entry has waited for 1 s, although a majority answers heartbeats. | The same. | The same, and tell the successor not to wait for the missing entries. |
+//! | Nothing was committed for 3 s, or neither followers nor clients reach the leader. This is an *outage*. | The same. | Also accept a successor that lags, or that can only send. If none takes over, log an error and make all nodes unready. |
+//!
+//! The leader knows the state of its disk, but of its network it sees only symptoms, which load and slow disks cause too. A
+//! transfer would not cure those. In a test of the links (`network::links`), each voter makes a large call to each other one,
+//! on a new connection. These calls wait for no disk and in no queue of callers, so they tell the causes apart.
+//!
+//! A transfer may need the old leader's own vote, which it cannot give if its disk is stuck or the successor cannot reach it.
+//! The leader then only *releases* its followers: it lifts its lease on them, as `leader_exit` explains, and they request
+//! pre-votes. If they reach a majority without it, they elect a new leader. Otherwise, the term continues.
+//!
+//! # Invariants
+//!
+//! - **The successor is free of the fault that causes the transfer** (`successor`). So the leadership does not move back and
+//!   forth, and it stays where it is if all voters have the fault. Only an outage lowers this bar, because an attempt then
+//!   interrupts nothing.
+//! - **The successor must win an ordinary election**, in which the voters compare their logs with its log. So a wrong
+//!   diagnosis costs an election, but no committed entry. A successor that does not wait for the missing entries can lose
+//!   only uncommitted ones, and no caller has been told that those succeeded.
 
 use std::time::Duration;
 
@@ -40,8 +66,9 @@ const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(30);
 /// A leader's wait for the next commit.
 #[derive(Default)]
 struct Stall {
-    /// The term, and the index of the entry.
+    /// The leader's term, and the index of its oldest uncommitted entry. `None` if it has no such entry, or no quorum.
     entry: Option<(u64, u64)>,
+    /// When `entry` got its value; `Some` exactly if `entry` is. Each commit restarts it, so a busy leader has no long stall.
     since: Option<Instant>,
 }
 
@@ -108,7 +135,8 @@ impl Transfers {
         self.successor(occasion, &view, links.as_ref())
     }
 
-    /// If no other node can take over, it records the fault in `liveness`.
+    /// Watches for the three symptoms of the network. If no other node takes over in an outage, it records the fault in
+    /// `liveness`, which makes this node and its followers unready.
     pub(in crate::raft) async fn hand_over_on_network_faults(self) {
         let liveness = self.live.liveness();
         let (mut stall, own_id) = (Stall::default(), self.local.node_id());
@@ -185,13 +213,13 @@ impl Transfers {
     /// Like [`Self::hand_over`], for a leader whose last entries may never arrive.
     async fn give_way(&self, view: &LeaderView, to: u64, stalled_for: Duration) -> Duration {
         let timing = self.local.timing();
-        // Its own calls may work and its log is the longest, so it could win again.
+        // This node's own calls may work and its log is the longest, so it could win again.
         let abstain = async {
             self.raft.runtime_config().elect(false);
             sleep(2 * timing.failover_timeout()).await;
             self.raft.runtime_config().elect(true);
         };
-        // In openraft's transfer, the successor waits for all entries.
+        // In openraft's transfer, the successor first waits for all entries. A second request names none to wait for.
         let skip_entries = async {
             if stalled_for >= timing.hello_timeout() {
                 self.send_transfer(view, to, to).await;
@@ -257,7 +285,12 @@ fn describe_outage(
              nodes {cut_off:?} are lost or late: check the MTU, firewalls and the CPU time of the nodes"
         ));
     }
-    // The only follower may be the one with the firewall.
+    // The followers' reports alone do not prove an outage. Suppose that one of three nodes is down, and the only follower
+    // reaches neither the leader's peer port nor its client port. A firewall at the leader may drop incoming calls, and then
+    // no client is served. But a firewall at the follower that drops outgoing calls causes the same report. In that case the
+    // leader still commits over the connections that it has opened, and serves the clients that call it directly. Declaring
+    // an outage would make it unready, and load balancers would remove the only node that works. So a recent acquire or
+    // renewal counts as proof that clients reach the leader.
     (links.is_unreachable(leader) && !has_clients).then(|| {
         format!(
             "the leader, node {leader}, cannot be called by the nodes {cut_off:?} in time: check firewalls and the CPU time \

@@ -1,15 +1,37 @@
-//! Detects a dead leader process before its lease expires.
+//! Fast failover: detects by a refused connection that the leader's process has exited, and campaigns without a timeout.
 //!
-//! When a leader's process dies, the kernel closes its connections and refuses new ones. Every other node
-//! keeps a call open to the leader for as long as the leader's process lives. When that call breaks, the node
-//! tries to connect. If the connection is refused, the node lifts the leader's lease *on itself* and requests
-//! pre-votes. Each of the others checks the leader itself, and grants a pre-vote only if it found the same.
-//! So a broken cable, a busy machine or the mistake of one node changes nothing: there is no quorum, and the
-//! term stays the same. A paused process or a lost machine refuses no connections, and its lease expires as
-//! usual.
+//! Raft's *failure detector* is a timeout. After each heartbeat, a follower honors the *leader's lease* for 350 ms by
+//! default: it does not campaign, and it refuses votes and pre-votes to other nodes. It then waits another 150 to 350 ms
+//! before it campaigns. So after `kill -9` of the leader, the cluster would grant and renew nothing for at least half a
+//! second. Shorter timeouts would depose leaders that are merely slow.
 //!
-//! openraft lifts a lease only during a leadership transfer. A follower therefore sends itself the message of
-//! a transfer that names no new leader.
+//! The leader's kernel knows sooner. When a process dies, the kernel closes its connections and refuses new ones. So:
+//!
+//! 1. Each other node keeps a call open to the leader, which ends only when the leader stops or the connection breaks.
+//! 2. When that call ends, the node tries to connect, up to five times. Only a refusal counts as evidence. A paused process,
+//!    a lost machine or a broken cable refuses no connections, and the lease then expires as usual.
+//! 3. After a refusal, a voter *lifts* the lease, which ends it early, but only on itself. openraft does that only during a
+//!    leadership transfer, so the voter sends itself the message of a transfer that names no new leader.
+//! 4. The voters request pre-votes one after the other, so that they do not split the vote. On a local network, the first
+//!    starts after 5 ms, and each further one about 40 ms later.
+//!
+//! # Invariant
+//!
+//! **A new term begins only if a majority of the voters no longer honor the lease**, each because it has seen a refusal itself
+//! or has missed the heartbeats. No node takes another one's word that the leader has exited, and a failed pre-vote changes
+//! no term. The election itself is Raft's, and reads ask a quorum instead of trusting the lease. So a wrong suspicion can
+//! cost an election, but cannot lose a committed entry or cause a stale read.
+//!
+//! # What a wrong suspicion costs
+//!
+//! A firewall that rejects connections looks like an exit. Suppose that node 1 leads, and that such a rule briefly rejects
+//! the calls of node 2. Node 2 lifts the lease and requests pre-votes. Nodes 1 and 3 refuse them, and the term continues.
+//!
+//! But **the lease stays lifted on node 2 until its vote changes**, in the next election: openraft does not restore it when
+//! further heartbeats arrive. If the link between nodes 1 and 3 breaks later in this term, even hours later, node 3 times out
+//! and asks node 2 for a pre-vote. With a lease, node 2 would refuse, and node 1 would go on leading with it. Without one, it
+//! agrees if the log of node 3 is up to date. So one more broken link causes a needless election. We accept that, because it
+//! takes two faults, and the election restores the lease on all nodes that take part.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -90,8 +112,12 @@ pub(in crate::raft) async fn campaign_when_leader_exits(
     }
 }
 
+/// The leader that this node watches. The watch starts again if the vote, the leader or the membership changes.
 struct FollowedLeader {
+    /// Always a committed vote. openraft lifts the lease only if this is still the node's vote, so a slow check cannot lift
+    /// the lease of a later leader.
     vote: Vote,
+    /// Never this node.
     leader: u64,
     membership: Option<RaftLogId>,
     record: NodeRecord,
@@ -141,6 +167,7 @@ async fn wait_for_disconnect(network: &Network, followed: &FollowedLeader) {
     }
 }
 
+/// Whether any attempt to connect is refused.
 async fn has_exited(address: &str, round_trip: Duration) -> bool {
     for delay in PROBE_DELAYS_MS {
         tokio::time::sleep(Duration::from_millis(delay)).await;

@@ -14,7 +14,8 @@ use crate::{
     raft::{ForwardError, ForwardStatus, ForwardedCall, LeaderHint, liveness::CurrentLeader},
 };
 
-/// A late leader adds this header to its replies, and the follower then forwards fewer calls at a time.
+/// An overloaded leader adds this header to its replies, and the follower then forwards fewer calls at a time. Released nodes
+/// know it by this name.
 const OVERLOADED_KEY: &str = "fencepost-late";
 
 impl Network {

@@ -205,12 +205,12 @@ impl RaftNode {
         network.forward(leader, call, deadline.into()).await
     }
 
-    /// How late this node runs, once [`OverloadDetector::measure`] is running.
+    /// Whether this node is overloaded, once [`OverloadDetector::measure`] is running.
     pub(crate) fn overload(&self) -> &OverloadDetector {
         self.groups.network.overload()
     }
 
-    /// Whether this node is late, or the leader to which it forwards calls.
+    /// Whether this node or the leader to which it forwards calls is overloaded.
     pub(crate) fn is_forwarding_overloaded(&self, now: Instant) -> bool {
         self.groups.network.is_forwarding_overloaded(now)
     }
