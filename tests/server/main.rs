@@ -22,6 +22,7 @@ mod metrics;
 mod nodes;
 mod past_grants;
 mod pipeline;
+mod raw_values;
 mod refusals;
 mod register;
 mod serve;

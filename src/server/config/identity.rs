@@ -11,7 +11,7 @@ use std::{
 use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 
 use super::{
-    ClusterSetup, Config,
+    ClusterSetup, Config, ExtraSettings,
     validate::Validator,
     values::{boolean, founding_nodes, peers},
 };
@@ -227,22 +227,20 @@ fn own_entry(peers: &BTreeMap<u64, String>, own_addresses: &[String]) -> Option<
 
 impl Config {
     /// Whether this node may form a cluster only because of the file in its data directory.
-    pub(crate) fn has_forming_permit(&self) -> bool {
-        self.is_on("join") && matches!(self.cluster_setup, ClusterSetup::Form(_))
+    pub(crate) fn has_forming_permit(&self, extra: &ExtraSettings) -> bool {
+        extra.joins && matches!(self.cluster_setup, ClusterSetup::Form(_))
     }
 
     /// Returns the settings for replacing a member, if this node found its address in `peers` and has no fixed id.
-    pub(crate) fn replace_settings(&self) -> Option<ReplaceSettings> {
-        let has_no_id =
-            self.raw_values.contains_key("peers") && !self.raw_values.contains_key("node-id");
+    pub(crate) fn replace_settings(&self, extra: &ExtraSettings) -> Option<ReplaceSettings> {
         let peers = self.cluster_setup.peers();
         let (listed_id, _) = own_entry(peers, self.peer_advertise.as_slice())?;
-        let is_automatic = self.is_on("auto-replace");
+        let is_automatic = extra.auto_replaces;
         // The leader promotes each learner that may replace a member. One that an operator has added must stay a learner.
         // A replacement differs from it by its id, which is not the one in `peers`.
         let may_be_learner =
-            self.is_on("join") && !is_automatic && stored_id(&self.data_dir) == Some(listed_id);
-        (has_no_id && !may_be_learner).then(|| ReplaceSettings {
+            extra.joins && !is_automatic && stored_id(&self.data_dir) == Some(listed_id);
+        (extra.derives_node_id && !may_be_learner).then(|| ReplaceSettings {
             is_automatic,
             peers: peers.clone(),
         })

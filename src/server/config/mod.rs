@@ -4,6 +4,7 @@
 //! Flags take precedence over `FENCEPOST_*` variables, then the TOML file, then the defaults. All
 //! configuration errors are reported together.
 
+mod extra;
 mod identity;
 mod report;
 pub mod settings;
@@ -21,6 +22,7 @@ use fencepost_tls::{NodeTls, TlsFiles};
 
 use crate::{access::AccessRules, telemetry::LogFormat};
 
+pub(crate) use extra::ExtraSettings;
 pub use identity::is_blank;
 pub use report::report;
 pub use sources::{RawValue, Source, Sources};
@@ -139,8 +141,8 @@ pub struct Config {
     pub log_format: LogFormat,
     /// Log level or filters.
     pub log_level: String,
-    /// The value and source of each setting as given. `--check` prints them, and the node reads from here the settings
-    /// that have no field above, such as `avoid-leading`.
+    /// The value and source of each setting as given. `--check` prints them, and a starting node reads from here the
+    /// settings that have no field above, such as `avoid-leading`.
     pub raw_values: BTreeMap<&'static str, RawValue>,
 }
 
@@ -152,26 +154,6 @@ impl Config {
     /// All configuration errors, in the order of the settings.
     pub fn from_sources(sources: &Sources) -> Result<Config, ConfigErrors> {
         validate::validate(sources).map_err(ConfigErrors)
-    }
-
-    fn is_on(&self, switch: &str) -> bool {
-        self.raw_values
-            .get(switch)
-            .is_some_and(|raw| raw.text == "true")
-    }
-
-    pub(crate) fn avoids_leading(&self) -> bool {
-        self.is_on("avoid-leading")
-    }
-
-    pub(crate) fn age_prefixes(&self) -> Vec<String> {
-        let raw = self.raw_values.get(settings::AGE_PREFIXES);
-        raw.and_then(|raw| values::prefixes(&raw.text).ok())
-            .unwrap_or_default()
-    }
-
-    pub(crate) fn has_json_api(&self) -> bool {
-        !self.is_on("no-json-api")
     }
 
     /// Returns likely mistakes that do not keep the node from starting. A running node logs those about its files itself.

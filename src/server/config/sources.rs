@@ -105,7 +105,7 @@ impl Sources {
         for setting in SETTINGS {
             let from_file = in_file.remove(setting.name);
             if let Some(mut raw) = self.resolve_setting(setting, from_file) {
-                // `Config::is_on` and the TOML that `--check` prints need this spelling.
+                // `ExtraSettings` and the TOML that `--check` prints need this spelling.
                 if setting.kind == SettingKind::Switch
                     && let Ok(is_on) = boolean(&raw.text)
                 {

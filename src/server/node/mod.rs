@@ -38,7 +38,7 @@ use super::{
     api::{self, Api, ApiDependencies, ForwardedCalls, JsonPolicy, PipelineLimits},
     audit::AuditLog,
     clock,
-    config::{ClusterSetup, Config},
+    config::{ClusterSetup, Config, ExtraSettings},
     history::{self, History},
     leader_tasks,
     port::ConnectionLimit,
@@ -112,15 +112,19 @@ impl Node {
     ///
     /// Why the node did not start.
     pub fn start(config: &Config, listeners: Listeners) -> BoxFuture<'_, Result<Self, NodeError>> {
-        Self::start_with(config, listeners.into(), None, Forming::Immediate)
+        Box::pin(async move {
+            let extra = ExtraSettings::new(config);
+            Self::start_with(config, &extra, listeners.into(), None, Forming::Immediate).await
+        })
     }
 
-    fn start_with(
-        config: &Config,
+    fn start_with<'a>(
+        config: &'a Config,
+        extra: &'a ExtraSettings,
         ports: Ports,
         replace: Option<ReplaceSettings>,
         forming: Forming,
-    ) -> BoxFuture<'_, Result<Self, NodeError>> {
+    ) -> BoxFuture<'a, Result<Self, NodeError>> {
         Box::pin(async move {
             let node_id = match replace {
                 Some(_) => renumber(config).await?,
@@ -133,11 +137,11 @@ impl Node {
             let options = NodeOptions {
                 replace,
                 forming,
-                avoids_leading: config.avoids_leading(),
+                avoids_leading: extra.avoids_leading,
                 data_dir: forming::real_data_dir(&config),
                 rebuild_step: forming::rebuild_step(&config),
             };
-            Self::start_all(&config, ports, options).await
+            Self::start_all(&config, extra, ports, options).await
         })
     }
 
@@ -161,6 +165,7 @@ impl Node {
 impl Node {
     async fn start_all(
         config: &Config,
+        extra: &ExtraSettings,
         ports: Ports,
         options: NodeOptions,
     ) -> Result<Self, NodeError> {
@@ -208,7 +213,7 @@ impl Node {
             store: Arc::clone(&store),
             metrics: Arc::clone(&metrics),
             api: api.clone(),
-            lock_ages: LockAges::new(config.age_prefixes()),
+            lock_ages: LockAges::new(extra.age_prefixes.clone()),
             client_connections,
             http_connections: ConnectionLimit::new("http", HTTP_CONNECTIONS_MAX),
             tls,
@@ -229,7 +234,7 @@ impl Node {
             clients: JoinSet::new(),
             tasks: JoinSet::new(),
         };
-        node.serve(ports, api, JsonPolicy::new(config), metrics);
+        node.serve(ports, api, JsonPolicy::new(config, extra), metrics);
         node.spawn_file_tasks(config, access);
         Ok(node)
     }

@@ -4,7 +4,7 @@ use std::{future::Future, pin::pin};
 
 use super::{Addresses, Listeners, Node, NodeError, Ports, descriptors, forming};
 use crate::{
-    config::{ClusterSetup, Config},
+    config::{ClusterSetup, Config, ExtraSettings},
     raft::Restart,
 };
 
@@ -33,13 +33,15 @@ pub(crate) async fn run_on(
     shutdown: impl Future<Output = ()>,
     started: impl FnOnce(&Addresses),
 ) -> Result<(), NodeError> {
-    let (replace, first_id) = (config.replace_settings(), config.node_id);
+    let extra = ExtraSettings::new(config);
+    let (replace, first_id) = (config.replace_settings(&extra), config.node_id);
     let advise = |error: NodeError| match replace {
         Some(_) => error.without_fixed_id(first_id),
         None => error,
     };
     let mut config = config.clone();
-    let node = Node::start_with(&config, ports, replace.clone(), forming::mode(&config)).await;
+    let mode = forming::mode(&config, &extra);
+    let node = Node::start_with(&config, &extra, ports, replace.clone(), mode).await;
     let mut node = node.map_err(advise)?;
     let addresses = node.addresses();
     started(&addresses);
@@ -59,7 +61,7 @@ pub(crate) async fn run_on(
         };
         node.close().await;
         let restart = ended.map_err(advise)?;
-        forming::recheck_permit(&mut config);
+        forming::recheck_permit(&mut config, &extra);
         tracing::info!(
             node_id = restart.node_id,
             joins = restart.join.is_some(),
@@ -67,7 +69,8 @@ pub(crate) async fn run_on(
         );
         let config = restart_config(&config, &addresses, restart);
         let ports = Ports::bind(&config).await?;
-        node = Node::start_with(&config, ports, replace.clone(), forming::mode(&config)).await?;
+        let mode = forming::mode(&config, &extra);
+        node = Node::start_with(&config, &extra, ports, replace.clone(), mode).await?;
     }
 }
 

@@ -15,7 +15,7 @@ use http::{
     uri::Authority,
 };
 
-use crate::config::Config;
+use crate::config::{Config, ExtraSettings};
 
 /// Which requests a node accepts.
 #[derive(Debug, Default)]
@@ -27,10 +27,10 @@ pub(crate) struct JsonPolicy {
 }
 
 impl JsonPolicy {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config, extra: &ExtraSettings) -> Self {
         let advertised = config.advertise.as_deref();
         JsonPolicy {
-            is_enabled: config.has_json_api(),
+            is_enabled: extra.has_json_api,
             checks_host: config.tls.is_none() && config.listen.ip().is_loopback(),
             advertised: advertised.and_then(|address| address.parse().ok()),
         }
