@@ -35,8 +35,8 @@
 //! - **Both states end by themselves, a second after the last late tick that confirmed them.** If they ended with the first
 //!   punctual tick, the remedy would switch itself off as soon as it worked.
 //!
-//! The states only delay or refuse calls that have not started. So a wrong verdict costs throughput or latency, and never
-//! changes the outcome of a command.
+//! The states only delay or refuse calls that have not started. So a wrong verdict costs throughput or latency, but
+//! cannot give a lock to two holders.
 //!
 //! A suspended process, as after `SIGSTOP`, has late ticks too, but more CPU time would not help it. [`suspensions`] tells the
 //! two apart, so that the warnings name the right cause.
@@ -81,7 +81,7 @@ struct Times {
     start: Instant,
     /// When the pending tick becomes late. `u64::MAX` until the timer starts.
     overdue_at: AtomicU64,
-    /// Never before `overloaded_until`.
+    /// Set whenever `overloaded_until` is, and to the same moment.
     delayed_until: AtomicU64,
     overloaded_until: AtomicU64,
     /// The sum of the delays of all ticks, each without [`DELAY_NORMAL`]. It only grows.

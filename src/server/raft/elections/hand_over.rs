@@ -5,16 +5,16 @@
 //! bytes. Its small heartbeats arrive every 50 ms, so no follower campaigns. But a batch of entries never arrives, so nothing
 //! is committed, and within 30 s every holder with the default TTL has lost its lock. The other two nodes could have served.
 //!
-//! So the leader watches itself, and starts a *leadership transfer* (section 3.10 of Ongaro's dissertation on Raft). Each
-//! transfer interrupts the cluster, so a test must first confirm the symptom. The times are those of the default settings:
+//! So the leader watches itself, and starts a *leadership transfer*. Each transfer interrupts the cluster, so a test must
+//! first confirm the symptom. The times are those of the default settings:
 //!
 //! | symptom | test | action |
 //! |---|---|---|
 //! | A write to the leader's disk has not ended after 3 s. | The disk is still stuck 100 ms later. After a pause of the whole process, a write only looks old. | Transfer to a voter whose disk works. |
 //! | The leader's disk is nearly full. | It still is 1.5 s later. By then, the followers have checked their own disks. | The same. |
-//! | Too many followers report that their calls to the leader get no response: the rest are no majority. | The symptom lasts through two tests of the links, and in both the leader lacks working links to a majority. | Transfer to a voter that has such links. Do not campaign for 2.1 s, because this node could win again. |
+//! | Followers report that their calls to the leader get no response, and the leader and the other followers are no majority. | The symptom lasts through two tests of the links, and in both the leader lacks working links to a majority. | Transfer to a voter that has such links. Do not campaign for 2.1 s, because this node could win again. |
 //! | The oldest uncommitted entry has waited for 1 s, although a majority answers heartbeats. | The same. | The same, and tell the successor not to wait for the missing entries. |
-//! | Nothing was committed for 3 s, or neither followers nor clients reach the leader. This is an *outage*. | The same. | Also accept a successor that lags, or that can only send. If none takes over, log an error and make all nodes unready. |
+//! | That entry has waited for 3 s, or neither followers nor clients reach the leader. This is an *outage*. | The same. | Also accept a successor that lags, or that cannot be called but whose entries would reach a majority. If none takes over, log an error and make all nodes unready. |
 //!
 //! The leader knows the state of its disk, but of its network it sees only symptoms, which load and slow disks cause too. A
 //! transfer would not cure those. In a test of the links (`network::links`), each voter makes a large call to each other one,

@@ -17,10 +17,10 @@
 //!
 //! # Invariant
 //!
-//! **A new term begins only if a majority of the voters no longer honor the lease**, each because it has seen a refusal itself
-//! or has missed the heartbeats. No node takes another one's word that the leader has exited, and a failed pre-vote changes
-//! no term. The election itself is Raft's, and reads ask a quorum instead of trusting the lease. So a wrong suspicion can
-//! cost an election, but cannot lose a committed entry or cause a stale read.
+//! **These campaigns begin a new term only if the lease has ended on a majority of the voters.** A pre-vote needs that
+//! majority, and a failed one changes no term. No follower takes another one's word that the leader has exited: each must see
+//! a refusal itself, or miss the heartbeats. The election itself is Raft's, and reads ask a quorum instead of trusting the
+//! lease. So a wrong suspicion can cost an election, but cannot lose a committed entry or cause a stale read.
 //!
 //! # What a wrong suspicion costs
 //!
@@ -29,9 +29,9 @@
 //!
 //! But **the lease stays lifted on node 2 until its vote changes**, in the next election: openraft does not restore it when
 //! further heartbeats arrive. If the link between nodes 1 and 3 breaks later in this term, even hours later, node 3 times out
-//! and asks node 2 for a pre-vote. With a lease, node 2 would refuse, and node 1 would go on leading with it. Without one, it
-//! agrees if the log of node 3 is up to date. So one more broken link causes a needless election. We accept that, because it
-//! takes two faults, and the election restores the lease on all nodes that take part.
+//! and asks node 2 for a pre-vote. With the lease in force, node 2 would refuse, and nodes 1 and 2 would go on as a majority.
+//! Instead, it agrees, if the log of node 3 is up to date. So one more broken link causes a needless election. We accept that,
+//! because it takes two faults, and the new leader has a lease on all its followers again.
 
 use std::{io, sync::Arc, time::Duration};
 
