@@ -31,6 +31,23 @@ fn figures(page: &str, header: &str, row: &str, columns: &[usize]) -> Vec<String
     found
 }
 
+/// Returns the largest load, such as "16 clients", up to which a single PostgreSQL server grants more locks than fencepost.
+fn postgres_wins_up_to(page: &str) -> &str {
+    const HEADER: &str = "locks per second";
+    let rate = |system, column| value(&figures(page, HEADER, system, &[column])[0]);
+    let header = page
+        .lines()
+        .find(|line| line.starts_with(&format!("| {HEADER} |")));
+    let loads = header
+        .expect("a table of the rates")
+        .split(" | ")
+        .enumerate()
+        .skip(1);
+    let won =
+        loads.take_while(|&(column, _)| rate("PostgreSQL", column) > rate("fencepost |", column));
+    won.last().expect("PostgreSQL is faster with one client").1
+}
+
 /// Returns what the README must say, according to the tables.
 fn statements(tree: &Tree) -> Vec<String> {
     let page = tree.text(BENCHMARKS);
@@ -41,14 +58,14 @@ fn statements(tree: &Tree) -> Vec<String> {
     let one = |header, row, column| figures(page, header, row, &[column]).remove(0);
     let languages = |columns| range("ratio of locks per second", "", columns);
     let failover = |system, column| one("waiting", system, column);
-    let stacks = |database, column| range("database", database, &[column]);
+    let fenced = range("database", "", &[3]);
     let bulk = |database| one("database, with Rust's guard", database, 5);
     let time = |command| one("command", command, 1);
     let unguarded =
         |column| figures(tree.text(EXPERIMENT), "row", "without a guard", &[column]).remove(0);
     vec![
         format!("{} times as many free locks", languages(&[1, 2, 3])),
-        format!("one contended lock, the factor is {}", languages(&[4])),
+        format!("PostgreSQL server with up to {}", postgres_wins_up_to(page)),
         format!("Failover takes {} ms", failover("fencepost |", 2)),
         format!("{} ms if it goes silent", failover("fencepost |", 3)),
         format!(
@@ -56,23 +73,9 @@ fn statements(tree: &Tree) -> Vec<String> {
             failover("etcd", 2),
             failover("etcd", 3)
         ),
+        format!("transaction take {fenced} times as long"),
         format!(
-            "{} times as long in PostgreSQL, and {} times in MySQL",
-            stacks("PostgreSQL", 3),
-            stacks("MySQL", 3)
-        ),
-        format!(
-            "round trips of 3 ms, the factors are {} in PostgreSQL and {} in MySQL",
-            stacks("PostgreSQL", 5),
-            stacks("MySQL", 5)
-        ),
-        format!(
-            "requires the token, the factors on one machine are {} in PostgreSQL and {} in MySQL",
-            stacks("PostgreSQL", 4),
-            stacks("MySQL", 4)
-        ),
-        format!(
-            "1,000 rows under one lock then takes {} and {} times as long",
+            "1,000 rows under one lock takes from {} times as long in PostgreSQL to {} times in MySQL",
             bulk("PostgreSQL 15 | 1 | 1,000"),
             bulk("MySQL 8.4 | 1 | 1,000")
         ),
