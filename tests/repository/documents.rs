@@ -6,9 +6,11 @@ use crate::markdown;
 use crate::tree::{File, Tree, assert_none, assert_one};
 
 const START: &str = "README.md";
-const INDEX: &str = "docs/README.md";
+pub(crate) const INDEX: &str = "docs/README.md";
 /// The index leaves the design decisions to this page.
 const DECISIONS_INDEX: &str = "docs/architecture.md";
+/// Released programs name this page, which only forwards to others. Documents link to those instead.
+const FORWARDER: &str = "docs/operations.md";
 
 /// Resolves a relative link: `../b.md` in `docs/a.md` is `b.md`.
 fn resolve(from: &str, target: &str) -> String {
@@ -27,7 +29,7 @@ fn resolve(from: &str, target: &str) -> String {
 }
 
 /// Returns the links of a page to files of the repository, as file and anchor.
-fn inner_links(page: &File) -> Vec<(String, Option<String>)> {
+pub(crate) fn inner_links(page: &File) -> Vec<(String, Option<String>)> {
     let links = markdown::links(&page.text).into_iter();
     let inner = links.filter(|link| !link.contains("://") && !link.starts_with("mailto:"));
     let split = |link: String| match link.split_once('#') {
@@ -69,7 +71,7 @@ fn unlinked_documents(tree: &Tree) -> Vec<String> {
     }
     let lost = tree
         .files_in(&["docs/"], "")
-        .filter(|file| !reached.contains(&file.path));
+        .filter(|file| file.path != FORWARDER && !reached.contains(&file.path));
     lost.map(|file| format!("{}: not reachable from {START} through links", file.path))
         .collect()
 }
@@ -81,11 +83,20 @@ fn unlisted_pages(tree: &Tree) -> Vec<String> {
         let index = if is_decision { DECISIONS_INDEX } else { INDEX };
         let list = tree.files.iter().filter(|file| file.path == index);
         let mut links = list.flat_map(inner_links);
-        if page.path != INDEX && !links.any(|(target, _)| target == page.path) {
+        let needs_link = page.path != INDEX && page.path != FORWARDER;
+        if needs_link && !links.any(|(target, _)| target == page.path) {
             problems.push(format!("{index} does not link {}", page.path));
         }
     }
     problems
+}
+
+fn links_to_the_forwarder(tree: &Tree) -> Vec<String> {
+    let has_link = |page: &&File| inner_links(page).iter().any(|(to, _)| to == FORWARDER);
+    let pages = tree.files_in(&[""], ".md").filter(has_link);
+    pages
+        .map(|page| format!("{}: links to {FORWARDER}, which only forwards", page.path))
+        .collect()
 }
 
 /// CI must run the tests with the command of the README.
@@ -117,6 +128,11 @@ fn all_documents_are_reachable_from_the_readme() {
 #[test]
 fn the_index_links_every_page() {
     assert_none(&unlisted_pages(&Tree::read()));
+}
+
+#[test]
+fn no_document_links_to_the_page_that_only_forwards() {
+    assert_none(&links_to_the_forwarder(&Tree::read()));
 }
 
 #[test]
@@ -168,6 +184,12 @@ fn unlisted_pages_are_detected() {
     assert_none(&check("docs/adr/1.md"));
     assert_one(&check("docs/adr/2.md"), &[DECISIONS_INDEX, "adr/2.md"]);
     assert_one(&check("docs/guards/b.md"), &[INDEX, "guards/b.md"]);
+}
+
+#[test]
+fn a_link_to_the_page_that_only_forwards_is_detected() {
+    let tree = Tree::from_files(&[(INDEX, "[a](operations.md#exit-codes)"), (FORWARDER, "")]);
+    assert_one(&links_to_the_forwarder(&tree), &[INDEX, FORWARDER]);
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod markdown;
 mod metrics;
 mod named_pages;
 mod promises;
+mod reading_paths;
 mod samples;
 mod snippets;
 mod test_switches;
