@@ -31,7 +31,7 @@ fn figures(page: &str, header: &str, row: &str, columns: &[usize]) -> Vec<String
     found
 }
 
-/// Returns the largest load, such as "16 clients", up to which a single PostgreSQL server grants more locks than fencepost.
+/// Returns the largest load, such as "16 clients", up to which a single PostgreSQL server is faster than fencepost.
 fn postgres_wins_up_to(page: &str) -> &str {
     const HEADER: &str = "locks per second";
     let rate = |system, column| value(&figures(page, HEADER, system, &[column])[0]);
