@@ -75,7 +75,9 @@ func (s *sharedRequest) prepare(options []Option) error {
 	case s.ownerName != nil:
 		return invalid("owner", whyNoMove)
 	case s.atLeast != 0 && !s.isExclusive:
-		return invalid("atLeast", "would prevent no second run, because shared holders run together")
+		return invalid("atLeast", "cannot be used with a shared hold: other shared holders can start at any time, "+
+			"so a minimum hold cannot stop the job from running again; "+
+			"put the minimum hold on a separate plain lock, and take the shared side inside it")
 	}
 	return nil
 }

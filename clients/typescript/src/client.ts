@@ -71,7 +71,10 @@ export interface HoldOptions extends ElectOptions {
 /** A shared lock has no owner and no tickets, because a new token would lose its position in the order. */
 export type ExclusiveOptions = Omit<HoldOptions, "owner">;
 
-/** On the shared side, a minimum hold would prevent no second run. */
+/**
+ * The shared side has no `atLeastMs`: other shared holders can start at any time, so a minimum hold cannot stop the job
+ * from running again. Put the minimum hold on a separate plain lock, and take the shared side inside it.
+ */
 export type SharedOptions = Omit<ExclusiveOptions, "atLeastMs">;
 
 export interface AdmitOptions extends CallOptions {
@@ -462,7 +465,12 @@ export class Client {
     const waitMs = waitOf(options);
     checkSharedLock(name, options.owner);
     if (options.atLeastMs !== undefined) {
-      throw new InvalidArgumentError("atLeastMs", "cannot be used with a shared hold, where it prevents no second run");
+      throw new InvalidArgumentError(
+        "atLeastMs",
+        "cannot be used with a shared hold: other shared holders can start at any time, " +
+          "so a minimum hold cannot stop the job from running again; " +
+          "put the minimum hold on a separate plain lock, and take the shared side inside it",
+      );
     }
     return this.#hold(name, options, (hold, signal) => {
       this.#sharedLockWarnings.check(name);

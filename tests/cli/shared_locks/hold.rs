@@ -20,7 +20,7 @@ async fn unfit_arguments_are_refused_with_the_reason_before_any_call() {
         ("--exclusive --resume -", "position in the order"),
         ("a --shared --slots 2", "always has 256 slots"),
         ("a b --exclusive", "several resources"),
-        ("a --shared --at-least 1m", "no second run"),
+        ("a --shared --at-least 1m", "from running again"),
         (long.as_str(), "149"),
         (wide.as_str(), "128 KiB"),
     ] {

@@ -212,7 +212,11 @@ class Client:
         after an expiry. `at_least`, `owner` and `detach` are refused.
         """
         if at_least is not None:
-            reason = "a shared hold cannot prevent a second run; use `hold` on a separate lock"
+            reason = (
+                "cannot be used with a shared hold: other shared holders can start at any time,"
+                " so a minimum hold cannot stop the job from running again; put the minimum hold"
+                " on a separate plain lock, and take the shared side inside it"
+            )
             raise InvalidArgumentError("at_least", reason)
         wait = _validate.seconds("wait", wait, 0)
         limits = Limits.parse(None, at_most, timeout)

@@ -27,7 +27,8 @@ pub(super) fn check(args: &Args) -> Result<(), Failure> {
         _ if args.slots.is_some() => ("--slots", "a shared lock always has 256 slots"),
         _ if side == Side::Shared && args.at_least.is_some() => (
             "--at-least",
-            "shared holders run together, so it would prevent no second run",
+            "other shared holders can start at any time, so a minimum hold cannot stop the job from running again; \
+             put the minimum hold on a separate plain lock, and take the shared side in a nested `hold`",
         ),
         [name] => return check_name(name, side),
         _ => (

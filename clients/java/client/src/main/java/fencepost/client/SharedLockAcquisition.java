@@ -59,7 +59,10 @@ final class SharedLockAcquisition {
     }
     if (side == Side.SHARED && options.atLeastMs > 0) {
       throw new InvalidArgumentException(
-          "atLeast", "must not be set for a shared hold, where it would prevent no second run");
+          "atLeast",
+          "cannot be used with a shared hold: other shared holders can start at any time,"
+              + " so a minimum hold cannot stop the job from running again; put the minimum hold"
+              + " on a separate plain lock, and take the shared side inside it");
     }
   }
 
