@@ -22,8 +22,9 @@ const (
 	maxList = 999
 )
 
-// raiseInMySQL always checks the snapshot. Even a transaction that has just begun can have an old one:
-// the server's BEGIN or a trigger on the marks may take it.
+// raiseInMySQL locks the marks, reads their counts of admissions from the transaction's snapshot, and raises the
+// marks only if those counts are still current. This prevents a lost update: an older snapshot would hide the writes
+// of the previous holder. See "Why MySQL needs three statements" in docs/reference/sql.md.
 func (m marks) raiseInMySQL(ctx context.Context, tx transaction) error {
 	batches := m.batches()
 	if err := m.lockRows(ctx, tx, batches); err != nil {
@@ -37,8 +38,7 @@ func (m marks) raiseInMySQL(ctx context.Context, tx transaction) error {
 	return nil
 }
 
-// lockRows locks the rows of all marks, and creates those that are missing. It comes before any
-// read: that takes the snapshot, which would grow old during the wait for a later mark.
+// lockRows locks the rows of all marks, and creates those that are missing. It must come before any read.
 func (m marks) lockRows(ctx context.Context, tx transaction, batches [][]Sequencer) error {
 	for _, batch := range batches {
 		rows := join(batch, ", ", func(s Sequencer) string { return fmt.Sprintf("(X'%x', X'%x', 0, 0)", s.Resource, s.Issuer) })
@@ -113,8 +113,6 @@ func (m marks) readAdmissions(ctx context.Context, tx transaction, batch []Seque
 // updateMarks changes nothing, and fails by an overflow in every SQL mode, unless each existing row meets
 // mysqlAdmits. The row count alone proves nothing: a refused row also counts as changed if it has system
 // versioning, or a trigger that sets a timestamp.
-//
-// The count of admissions makes an equal token change the row too.
 func (m marks) updateMarks(ctx context.Context, tx transaction, batch []Sequencer, seen map[string]int64) (int64, error) {
 	rows := join(batch, ", ", func(s Sequencer) string {
 		return fmt.Sprintf("(X'%x', X'%x', %d, %d)", s.Resource, s.Issuer, s.Token, seen[s.Resource])

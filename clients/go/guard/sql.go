@@ -15,6 +15,21 @@ import (
 	"strings"
 )
 
+// This file guards a single row with a conditional write, a form of compare-and-set. It prevents a lost update:
+// the holder of token 33 reads a balance of 100 and pauses, the holder of token 34 writes 120, and the first
+// then writes 110 over it.
+//
+// The invariant is that the row's token, its mark, never decreases. One UPDATE compares the mark with the
+// writer's token, and stores the token with the values, while the database keeps other writers out of the row.
+// So once 34 has committed, the UPDATE of 33 matches no row. A SELECT follows only if the UPDATE does not report
+// one changed row. It finds the reason, and any second UPDATE compares the mark again.
+//
+// This orders the writes, but does not make the writer's reads current, so a writer stores its token before it
+// reads. At MySQL's REPEATABLE READ, even later reads of other rows can come from a snapshot that misses the last
+// commit of 33, and 34 then overwrites values that it never saw. A token column does not detect this second kind
+// of lost update. A table of marks does: marks_mysql.go admits a transaction only if its snapshot includes all
+// earlier commits under the mark. See "Why MySQL needs three statements" in docs/reference/sql.md.
+
 // A Dialect selects the quoting and the placeholders of a database.
 type Dialect int
 
@@ -60,8 +75,10 @@ func (t Table) Update(ctx context.Context, db DB, token int64, key, values Colum
 	if err := t.validate(db, token, key, values); err != nil {
 		return err
 	}
-	// The second UPDATE runs if the SELECT has made the checks, and the row admits the token. The row
-	// may be new, or the token above a lower bound of the limit.
+	// The first UPDATE also checks that the key is unique and that the column can store the token. It can
+	// change nothing although the token is valid: the row was inserted just afterwards, the UPDATE knew only
+	// a lower bound of the column's limit, or MySQL refused the subquery (see namedTwice). If admittingMark
+	// then finds that both checks pass and the row admits the token, a second UPDATE runs without them.
 	var mark int64
 	for _, withChecks := range []bool{true, false} {
 		update := t.updateStatement(token, key, values, withChecks)

@@ -1,8 +1,8 @@
 //! Raises the marks of several resources together.
 //!
 //! The steps are those for a single mark: lock the rows, read `admissions` from the snapshot, and raise each mark whose
-//! row still has that number. All rows are locked before the first read, because a snapshot would grow old during the
-//! wait for a later mark.
+//! row still has that number. All rows are locked before the first read, which takes the snapshot.
+//! See "Why MySQL needs three statements" in docs/reference/sql.md.
 
 use std::{collections::HashMap, mem};
 

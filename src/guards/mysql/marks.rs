@@ -132,19 +132,13 @@ pub(super) async fn rows_affected(
     Ok(done.rows_affected())
 }
 
-/// Raises a mark on a server that does not check snapshots, in three steps:
+/// Raises a mark on a server that does not check snapshots.
 ///
-/// 1. An INSERT creates the row without a mark, or finds it and changes nothing. Either way it locks the row
-///    until the end of the transaction. A locking read would lock the gap of a missing row, and two first
-///    admissions would deadlock.
-/// 2. A plain read of `admissions`, which each admission increments. At REPEATABLE READ it reads the
-///    transaction's snapshot, if there is one already. A row that is newer than the snapshot is invisible and
-///    gives NULL, which equals nothing.
-/// 3. An UPDATE checks and raises the mark, provided that `admissions` is still that of the snapshot. If it
-///    is not, later plain reads of this transaction would return data from before another holder was
-///    admitted, and a value derived from them would undo that holder's writes.
+/// It locks the row, reads `admissions` from the transaction's snapshot, and raises the mark only if that count is
+/// still current. This prevents a lost update: an older snapshot would hide the writes of the previous holder.
+/// See "Why MySQL needs three statements" in docs/reference/sql.md.
 ///
-/// At the other isolation levels, step 2 reads the row that step 1 locked, and the condition holds.
+/// If the snapshot lacks the row, `MAX` gives NULL, which equals nothing.
 ///
 /// The steps go to the server in one message, because others wait for the mark in the meantime, and three round
 /// trips would take most of that time. Such a message cannot have parameters. Names are written as

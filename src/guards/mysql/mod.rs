@@ -1,9 +1,19 @@
 //! The dialect of MySQL and MariaDB. It is tested on MariaDB.
 //!
-//! Two differences matter to the guards. At REPEATABLE READ, the default, a plain read sees the transaction's
-//! snapshot, while an UPDATE sees the newest row. So the guards decide by locking reads only, and refuse a
-//! transaction whose snapshot is older than the mark. And `ON DUPLICATE KEY UPDATE` has no condition and
-//! matches any unique key. It is used only for the table of marks, which has one key.
+//! At REPEATABLE READ, the default, a plain read sees the transaction's snapshot, while an UPDATE sees the newest
+//! row. So the guards compare tokens only in writes and locking reads. That alone would still allow a *lost update*:
+//! the holder of token 34 takes its snapshot, the holder of 33 commits a balance of 110 instead of 100, and 34 raises
+//! the mark, reads 100, and overwrites a write that it never saw.
+//!
+//! So a table of marks validates the snapshot, as in *optimistic concurrency control*. Each admitted transaction
+//! increments the mark's `admissions`, and the guard refuses a transaction whose snapshot has an older number than the
+//! locked row. The invariant: an admitted transaction's snapshot includes every transaction that has committed under
+//! this mark. For the argument and its conditions, see "Why MySQL needs three statements" in docs/reference/sql.md.
+//!
+//! `marks` raises one mark, and `group` several. `snapshots` detects servers that can make the check themselves.
+//!
+//! `ON DUPLICATE KEY UPDATE` has no condition and matches any unique key. So it is used only for the table of marks,
+//! which has one key.
 
 mod catalogue;
 mod group;

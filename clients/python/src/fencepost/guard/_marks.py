@@ -194,8 +194,11 @@ def _raise_at_once(executor: Executor, table: str, fence: Fence) -> Steps[None]:
 
 
 def _raise_in_mysql(executor: Executor, table: str, fences: list[Fence]) -> Steps[None]:
-    """Checks the snapshot even in a new transaction: BEGIN or a trigger may have taken it."""
-    # The first read begins the snapshot, so all waiting must come before it.
+    """Locks all marks, and raises them if the snapshot has their current `admissions`.
+
+    This prevents a lost update: an older snapshot would hide the writes of the previous holder.
+    See "Why MySQL needs three statements" in docs/reference/sql.md.
+    """
     yield from groups.lock_in_mysql(executor, table, fences)
     yield from _raise_in_order(_raise_locked, groups.raise_locked_in_mysql, executor, table, fences)
 

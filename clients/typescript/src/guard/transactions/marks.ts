@@ -64,7 +64,7 @@ export function* raiseAll(dialect: Dialect, { table, issuer, marks }: Marks): St
 
   const batches = batchesOf(marks, BATCH_MAX[dialect]);
   if (dialect === "mysql") {
-    // The snapshot begins with the first read. It must not be older than the wait for a later mark.
+    // All marks must be locked before the first read, which takes the snapshot that `raiseLocked` checks.
     for (const batch of batches) yield* attempt(lock, batch);
   }
   for (const batch of batches) yield* raise(batch);

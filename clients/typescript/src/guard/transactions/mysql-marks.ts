@@ -16,8 +16,11 @@ export function* lock(table: string, marks: Mark[]): Steps<void> {
 }
 
 /**
- * Raises locked marks, and returns whether all were admitted. It also refuses a snapshot that is older than a mark.
- * Even a transaction that has just begun can have one: the server's BEGIN or a trigger on the marks may take it.
+ * Raises locked marks, and returns whether all were admitted.
+ *
+ * It reads their `admissions` from the transaction's snapshot, and raises the marks only if those counts are still
+ * current. This prevents a lost update: an older snapshot would hide the writes of the previous holder.
+ * See "Why MySQL needs three statements" in docs/reference/sql.md.
  */
 export function* raiseLocked(table: string, marks: Mark[]): Steps<boolean> {
   const admissions = yield* readAdmissions(table, marks);

@@ -29,7 +29,7 @@ record MySqlMarks(Connection connection, String quotedTable, int timeoutSeconds)
       "issuer = VALUES(issuer) AND token <= VALUES(token) AND admissions = VALUES(admissions)";
 
   /** The admissions of a mark that the snapshot lacks. No row has this number. */
-  private static final long UNSEEN = Long.MAX_VALUE;
+  private static final long NOT_IN_SNAPSHOT = Long.MAX_VALUE;
 
   /** MariaDB turns a longer list of names into a join, which may scan the table. */
   private static final int LIST_MAX = 999;
@@ -40,11 +40,12 @@ record MySqlMarks(Connection connection, String quotedTable, int timeoutSeconds)
   /**
    * Returns the first token that is refused. No batch has a resource twice.
    *
-   * <p>Even a transaction that the guard has just begun can have an old snapshot: a pooled
-   * connection may hide an open transaction, and a trigger or the server may take one early.
+   * <p>Locks all marks, reads their admissions from the transaction's snapshot, and raises the
+   * marks only if those counts are still current. This prevents a lost update: an older snapshot
+   * would hide the writes of the previous holder. See "Why MySQL needs three statements" in
+   * docs/reference/sql.md.
    */
   Optional<Sequencer> raise(List<List<Sequencer>> batches) throws SQLException {
-    // The first read takes the snapshot. It would grow old during the wait for a later mark.
     for (List<Sequencer> batch : batches) {
       insert(batch, token -> "0, 0", "resource = resource");
     }
@@ -139,7 +140,7 @@ record MySqlMarks(Connection connection, String quotedTable, int timeoutSeconds)
         admissions.put(isSingle ? hex(batch.get(0).resource()) : row.getString(1), row.getLong(2));
       }
     }
-    return token -> admissions.getOrDefault(hex(token.resource()), UNSEEN);
+    return token -> admissions.getOrDefault(hex(token.resource()), NOT_IN_SNAPSHOT);
   }
 
   private Statement limit(Statement statement) throws SQLException {
