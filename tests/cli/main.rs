@@ -42,7 +42,7 @@ mod misplaced_secrets;
 mod output;
 mod queue;
 mod ready;
-mod required_fences;
+mod recorded_sql;
 mod sample_configs;
 mod secured_node;
 mod security_warnings;

@@ -19,7 +19,7 @@
 //! | [`locks`] | the locks that it takes first |
 //! | [`migration`] | the statement around all this, and the creation of functions and triggers |
 //!
-//! `tests/cli/required_fences` has the resulting SQL.
+//! `tests/cli/recorded_sql` has the resulting SQL.
 //!
 //! Two functions run for each write, and PostgreSQL prepares their expressions again in each transaction. So a valid
 //! write takes a short path through them, which names `pg_catalog` everywhere and has no operators, instead of

@@ -1,6 +1,6 @@
 //! The SQL objects of a fenced login. `docs/adr/0027-a-login-carries-the-token.md` explains the design.
 //!
-//! The SQL is in the files beside this one, which are format strings. `tests/cli/required_fences` has the result.
+//! The SQL is in the files beside this one, which are format strings. `tests/cli/recorded_sql` has the result.
 //! The bodies of their routines contain only the login's name, which needs no escapes, so their tags are fixed.
 
 use super::{

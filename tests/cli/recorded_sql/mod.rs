@@ -25,7 +25,7 @@ const SCRIPTS: [(&str, &str, &str); 7] = [
 
 #[tokio::test]
 async fn the_committed_scripts_are_what_the_command_prints() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cli/required_fences");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cli/recorded_sql");
     for (name, kind, options) in SCRIPTS {
         let args: Vec<_> = kind.split(' ').chain(options.split(' ')).collect();
         let (sql, file) = (printed(&args).await, folder.join(name));
@@ -34,7 +34,7 @@ async fn the_committed_scripts_are_what_the_command_prints() {
         }
         assert!(
             fs::read_to_string(file).unwrap() == sql,
-            "{name} has changed; run `{REGENERATE}=1 cargo test --test cli required_fences::`, and read the difference"
+            "{name} has changed; run `{REGENERATE}=1 cargo test --test cli recorded_sql::`, and read the difference"
         );
     }
 }
