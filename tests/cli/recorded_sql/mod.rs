@@ -1,4 +1,4 @@
-//! The SQL of a required fence or a login is built from many fragments. This folder has the result, so that a change shows in review.
+//! This folder has scripts as `fencepost guard sql` prints them, so that a change of their text shows in review.
 
 use std::{env, fs, path::Path};
 
@@ -7,9 +7,11 @@ use crate::guard_sql::printed;
 const REGENERATE: &str = "FENCEPOST_REGENERATE";
 const FENCE: &str = "--guard-table fencing_marks --require-fence accounts --resource accounts/{id}";
 const LOGIN: &str = "--guard-table fencing.marks --login nightly --issuer prod --member-of app";
+const COLUMN: &str = "--table accounts --unique email --deletes keep-mark";
+const MARKS: &str = "--guard-table fencing_marks --no-triggers --idle-timeout 30s";
 
 /// Each file, with its options.
-const SCRIPTS: [(&str, &str, &str); 7] = [
+const SCRIPTS: [(&str, &str, &str); 11] = [
     ("postgres.sql", FENCE, "--dialect postgres"),
     (
         "postgres-options.sql",
@@ -21,6 +23,10 @@ const SCRIPTS: [(&str, &str, &str); 7] = [
     ("mysql-undo.sql", FENCE, "--dialect mysql --undo"),
     ("login.sql", LOGIN, "--dialect postgres"),
     ("login-undo.sql", LOGIN, "--dialect postgres --undo"),
+    ("idle-timeout.sql", MARKS, "--dialect postgres"),
+    ("postgres-column.sql", COLUMN, "--dialect postgres"),
+    ("mysql-column.sql", COLUMN, "--dialect mysql"),
+    ("sqlite-column.sql", COLUMN, "--dialect sqlite"),
 ];
 
 #[tokio::test]
