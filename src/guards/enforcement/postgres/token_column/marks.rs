@@ -3,7 +3,7 @@
 use fencepost_core::guard::EqualTokens;
 
 use super::{
-    super::{
+    super::super::{
         Enforcement, Script,
         name::{Name, literal},
         plan::join_columns,
