@@ -48,6 +48,7 @@ mod postgres;
 mod refusal;
 mod required;
 mod script;
+mod sql_file;
 mod sqlite;
 mod tables;
 mod template;

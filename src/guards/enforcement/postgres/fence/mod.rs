@@ -1,25 +1,34 @@
-//! Required fences: a table accepts a write only if the transaction has raised the mark of the row's resource.
+//! Required fences in PostgreSQL: a table accepts a write only if the transaction has raised the mark of the row's resource.
 //!
-//! A trigger on the table of marks makes a *note* of each mark that the transaction raises, and a trigger on the
-//! data looks for this note. The mark stays locked until the transaction ends, so a note proves that no newer
-//! holder has been admitted. Clients need to know nothing of this: their statement for marks changes no row if the
-//! token is stale, and so makes no note.
+//! A trigger on the marks records each raised mark in a transaction-local setting. We call this record a *note*. A trigger
+//! on the data then looks for the note of each row's resource. **The invariant: a transaction has a note only while it
+//! locks that mark, which has its token.** A newer holder must raise the same mark first, so it waits until that transaction
+//! has ended. `marks/note.sql` shows why a note neither outlives the lock nor arises by accident.
+//!
+//! For example, `accounts` requires the resource `accounts/{id}`, and the mark of `accounts/1` is 34:
+//!
+//! | before `UPDATE accounts ... WHERE id = 1`, the transaction | mark | note | the UPDATE |
+//! |---|---|---|---|
+//! | presents token 34 or higher | raised and locked | yes | passes |
+//! | presents token 33, and ignores the refusal | unchanged | no | fails |
+//! | presents token 34, and rolls back to an earlier savepoint | unchanged | no longer | fails |
+//! | fences `accounts/2`, or nothing | unchanged | no | fails |
+//!
+//! Clients need to know nothing of notes: they send the same upsert as without a requirement.
 //!
 //! | module | generates |
 //! |---|---|
-//! | [`note`] | the expressions that write and find notes |
-//! | [`triggers`] | the names and events of all triggers |
 //! | [`marks`] | what all tables share: the triggers on the marks, and the functions that programs call |
 //! | [`table`] | the triggers on one table with data |
 //! | [`row_check`] | their function |
+//! | [`triggers`] | the names and events of all triggers |
 //! | [`status`] | the list of protected tables |
 //! | [`idle`] | the idle timeout of fenced transactions, a separate migration that needs no requirement |
 //! | [`login`] | a fenced login, a separate script that needs no requirement either |
 //! | [`checks`] | the conditions under which a migration stops |
 //! | [`locks`] | the locks that it takes first |
-//! | [`migration`] | the statement around all this, and the creation of functions and triggers |
-//!
-//! `tests/cli/recorded_sql` has the resulting SQL.
+//! | [`migration`] | the statement around all this, and the creation of functions |
+//! | [`inert`] | literals that migration tools leave alone |
 //!
 //! Two functions run for each write, and PostgreSQL prepares their expressions again in each transaction. So a valid
 //! write takes a short path through them, which names `pg_catalog` everywhere and has no operators, instead of
@@ -29,18 +38,18 @@
 //! function runs with its owner's rights. Any session can forge a note: this guards against mistakes.
 
 mod checks;
-pub(in super::super) mod idle;
+pub(in crate::enforcement) mod idle;
+mod inert;
 mod locks;
-pub(in super::super) mod login;
+pub(in crate::enforcement) mod login;
 mod marks;
 mod migration;
-mod note;
 mod row_check;
 mod status;
 mod table;
 mod triggers;
 
-use super::super::{Enforcement, RequiredFenceScript, name::Table};
+use crate::enforcement::{Enforcement, RequiredFenceScript, name::Table};
 
 const LIMITS: &str = "\
 A migration or a repair calls fencepost_allow_unfenced() first, which lasts until fencepost_end_unfenced() or the
@@ -50,7 +59,7 @@ disabled, with session_replication_role = replica, or for ALTER TABLE and DROP T
 Apply this again after you add a partition, rebuild a table, or rename the marks or a column that this names.
 A table that inherits from this one needs its own script.";
 
-pub(in super::super) fn apply_requirement(plan: &RequiredFenceScript) -> String {
+pub(in crate::enforcement) fn apply_requirement(plan: &RequiredFenceScript) -> String {
     let verb = if plan.observes { "report" } else { "refuse" };
     let header = format!(
         "fencepost: {verb} writes whose transaction has not raised the mark of their resource.\n{LIMITS}"
@@ -70,7 +79,7 @@ pub(in super::super) fn apply_requirement(plan: &RequiredFenceScript) -> String 
     migration::statement(&header, &[&plan.marks.table, &plan.table], &steps)
 }
 
-pub(in super::super) fn undo_requirement(table: &Table) -> String {
+pub(in crate::enforcement) fn undo_requirement(table: &Table) -> String {
     let header = "fencepost: let one table accept writes without a fence again. The marks stay protected, and other\n\
                   tables and fencepost_fence keep working.";
     let steps = [
@@ -81,7 +90,7 @@ pub(in super::super) fn undo_requirement(table: &Table) -> String {
     migration::statement(header, &[table], &steps)
 }
 
-pub(in super::super) fn apply_function(plan: &Enforcement) -> String {
+pub(in crate::enforcement) fn apply_function(plan: &Enforcement) -> String {
     let header = "fencepost: create fencepost_fence(resource, issuer, token), and protect the marks against lowering.";
     let steps = [
         checks::marks(plan),
@@ -93,7 +102,7 @@ pub(in super::super) fn apply_function(plan: &Enforcement) -> String {
     migration::statement(header, &[&plan.table], &steps)
 }
 
-pub(in super::super) fn undo_function(table: &Table) -> String {
+pub(in crate::enforcement) fn undo_function(table: &Table) -> String {
     let header =
         "fencepost: drop fencepost_fence and the triggers that came with it. All marks are kept.";
     let steps = [

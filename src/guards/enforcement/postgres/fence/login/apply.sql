@@ -1,3 +1,9 @@
+-- Creates or repairs a login, inside block.sql. Guarantees that the lock has one login in this database, whose role has
+-- the highest token that the role's name or the table has kept. Only the gate may call the routines that rename it.
+--
+-- {name} is the name of the login, and {app} the role of --member-of.
+-- Blocks: check_policies.sql, borrow_roles.sql, routines.sql and ../checks/marks.sql.
+
   /* Earlier minor releases accept session_authorization from any user, or ignore the setting role. */
   culprit := CASE version / 10000 WHEN 13 THEN 18 WHEN 14 THEN 15 WHEN 15 THEN 10 WHEN 16 THEN 6 WHEN 17 THEN 2 END;
   IF version < 130000 OR mod(version, 10000) < culprit::int THEN
@@ -19,7 +25,8 @@
   IF culprit IS NOT NULL THEN
     RAISE duplicate_object USING MESSAGE = 'fencepost: this lock already has a login, with the gate ' || culprit || '; all its holders must use that one';
   END IF;
-{check_policies}
+  {check_policies}
+
   /* The owner runs the routines. It cannot log in, because CREATEROLE is nearly a superuser before PostgreSQL 16. */
   IF '{name}_gate_owner' <> ALL (roles) THEN
     CREATE ROLE "{name}_gate_owner" NOLOGIN CREATEROLE;
@@ -27,7 +34,8 @@
   IF '{name}_gate' <> ALL (roles) THEN
     CREATE ROLE "{name}_gate" LOGIN;
   END IF;
-{borrow_roles}
+  {borrow_roles}
+
   IF gate_schema IS NULL THEN
     CREATE SCHEMA "{name}_gate" AUTHORIZATION "{name}_gate_owner";
   END IF;
@@ -71,7 +79,8 @@
     WHERE token < substring(logins[1], '[0-9]+$')::bigint;
   login := (SELECT '{name}_' || token FROM "{name}_gate".login);
 
-{routines}
+  {routines}
+
   PERFORM "{name}_gate".check_database();
   PERFORM set_config('role', old_role, true);
 
@@ -149,7 +158,8 @@
     GRANT SELECT, INSERT, UPDATE ON {marks_table} TO {app};
   END IF;
   SET LOCAL ROLE {app};
-{check_marks}  IF NOT (has_table_privilege({marks}, 'SELECT') AND has_table_privilege({marks}, 'INSERT')
+  {check_marks}
+  IF NOT (has_table_privilege({marks}, 'SELECT') AND has_table_privilege({marks}, 'INSERT')
     AND has_table_privilege({marks}, 'UPDATE')) THEN
     RAISE insufficient_privilege USING MESSAGE = 'fencepost: the role ' || current_user || ' needs SELECT, INSERT and UPDATE on ' || {marks};
   END IF;

@@ -1,3 +1,6 @@
+-- The block around apply.sql or undo.sql. Guarantees that they run no code of another role with CREATEROLE, and that the
+-- applying role has only its earlier memberships afterwards: the last loop gives back what borrow_roles.sql has taken.
+
 DECLARE
   old_role pg_catalog.text := current_setting('role');
   roles pg_catalog.text[] := ARRAY(SELECT rolname::text FROM pg_roles
@@ -25,6 +28,7 @@ BEGIN
   END IF;
 
 {steps}
+
   FOR item IN SELECT value FROM jsonb_each_text(borrowed) JOIN pg_roles ON rolname = key LOOP
     EXECUTE item.value;
   END LOOP;

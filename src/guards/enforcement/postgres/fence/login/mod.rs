@@ -1,20 +1,14 @@
 //! The SQL objects of a fenced login. `docs/adr/0027-a-login-carries-the-token.md` explains the design.
 //!
-//! The SQL is in the files beside this one, which are format strings. `tests/cli/recorded_sql` has the result.
-//! The bodies of their routines contain only the login's name, which needs no escapes, so their tags are fixed.
+//! The bodies in `routines.sql` contain only the login's name, which needs no escapes, so their dollar quotes are fixed.
 
-use super::{
-    super::{
-        super::{
-            Dialect, LoginScript, TriggerRefusal,
-            name::{Table, literal},
-            tables::create_marks,
-        },
-        STALE_REFUSAL, create_function, regclass, stale_message,
-    },
-    checks,
-    marks::fence_body,
-    migration::{self, indent},
+use super::{checks, marks::fence_body, migration};
+use crate::enforcement::{
+    Dialect, LoginScript,
+    name::Table,
+    postgres::{create_function, regclass, text},
+    sql_file::sql,
+    tables::create_marks,
 };
 
 pub(in crate::enforcement) fn apply(plan: &LoginScript) -> String {
@@ -22,8 +16,8 @@ pub(in crate::enforcement) fn apply(plan: &LoginScript) -> String {
                   Apply this as a role with CREATEROLE. Afterwards, give the login and its gate two different passwords.";
     let (name, marks) = (&plan.name, &plan.marks.table);
     let lock = format!("{} of {}", plan.resource, plan.issuer);
-    let steps = format!(
-        include_str!("apply.sql"),
+    let steps = sql!(
+        "apply.sql",
         name = name,
         app = plan.member_of.quoted(),
         app_name = plan.member_of.literal(),
@@ -36,9 +30,9 @@ pub(in crate::enforcement) fn apply(plan: &LoginScript) -> String {
         marks_schema_name = marks.postgres_schema().quoted(),
         create_marks = create_marks(Dialect::Postgres, &marks.quoted()),
         check_marks = checks::marks(&plan.marks),
-        check_policies = include_str!("check_policies.sql"),
-        borrow_roles = include_str!("borrow_roles.sql"),
-        routines = indent(&routines(name, marks)),
+        check_policies = sql!("check_policies.sql"),
+        borrow_roles = sql!("borrow_roles.sql"),
+        routines = routines(name, marks),
     );
     statement(plan, header, &steps)
 }
@@ -46,41 +40,30 @@ pub(in crate::enforcement) fn apply(plan: &LoginScript) -> String {
 pub(in crate::enforcement) fn undo(plan: &LoginScript) -> String {
     let header =
         "fencepost: drop a fenced login, with its roles and its schema. All marks are kept.";
-    let steps = format!(
-        include_str!("undo.sql"),
+    let steps = sql!(
+        "undo.sql",
         name = plan.name,
-        borrow_roles = include_str!("borrow_roles.sql"),
+        borrow_roles = sql!("borrow_roles.sql")
     );
     statement(plan, header, &steps)
 }
 
 fn statement(plan: &LoginScript, header: &str, steps: &str) -> String {
-    let block = format!(
-        include_str!("block.sql"),
+    let block = sql!(
+        "block.sql",
         name = plan.name,
         app_name = plan.member_of.literal(),
         steps = steps,
     );
-    migration::statement(header, &[&plan.marks.table], &[indent(&block)])
+    migration::statement(header, &[&plan.marks.table], &[block])
 }
 
 fn routines(name: &str, marks: &Table) -> String {
     let fence =
         format!("\"{name}_gate\".fencepost_fence(resource text, issuer text, token bigint)");
-    format!(
-        include_str!("routines.sql"),
+    sql!(
+        "routines.sql",
         name = name,
         create_fence = create_function(&fence, "bigint", "", &fence_body(marks)),
-        no_token = TriggerRefusal::NoToken,
-        no_token_code = TriggerRefusal::NoToken.sqlstate(),
-        other_resource_code = TriggerRefusal::KeyChange.sqlstate(),
-        other_issuer = TriggerRefusal::IssuerChange,
-        other_issuer_code = TriggerRefusal::IssuerChange.sqlstate(),
-        stale = stale_message("token", "stored.token"),
-        stale_code = STALE_REFUSAL.sqlstate(),
     )
-}
-
-fn text(value: &str) -> String {
-    literal(Dialect::Postgres, value)
 }

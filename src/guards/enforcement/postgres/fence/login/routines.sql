@@ -1,3 +1,15 @@
+-- The routines of a fenced login. `fencepost guard login` calls take_login, at the end of this file. Once that returns, no
+-- earlier holder of the lock can write through the login, or commit a fenced transaction. It takes three steps:
+--
+-- 1. rename_login gives the role the new token as its name, and commits. Earlier holders know only older names.
+-- 2. end_sessions ends the sessions that the role already has, and waits for logins in progress and prepared transactions.
+-- 3. raise_mark raises the mark of the resource, for programs that fence their transactions instead.
+--
+-- The first two begin with lock_login, which locks the row with the latest token and refuses a lower one. So a paused
+-- caller can neither take the name back, nor end the sessions of its successor.
+--
+-- {create_fence} creates a copy of ../marks/fence.sql.
+
 /* All databases of a server share its roles, so a call in a copy would end the job of the original. */
 CREATE OR REPLACE FUNCTION "{name}_gate".check_database() RETURNS void
   LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
@@ -26,17 +38,17 @@ BEGIN
   SELECT * INTO STRICT stored FROM "{name}_gate".login FOR UPDATE;
   login := '{name}_' || stored.token;
   IF token IS NULL OR token < 1 THEN
-    RAISE USING ERRCODE = '{no_token_code}', MESSAGE = '{no_token}';
+    RAISE USING ERRCODE = 'ZF002', MESSAGE = 'fencepost: no fencing token: a write must set the token column to its token';
   ELSIF resource IS DISTINCT FROM stored.resource THEN
-    RAISE USING ERRCODE = '{other_resource_code}',
+    RAISE USING ERRCODE = 'ZF004',
       MESSAGE = concat('fencepost: the login {name} is for the resource ', to_json(stored.resource), ', not ', to_json(resource)),
       HINT = 'Hold that lock, or undo the login and create it with another --resource.';
   ELSIF issuer IS DISTINCT FROM stored.issuer THEN
-    RAISE USING ERRCODE = '{other_issuer_code}', MESSAGE = '{other_issuer}',
+    RAISE USING ERRCODE = 'ZF005', MESSAGE = 'fencepost: issuer change refused: tokens of two issuers do not compare',
       DETAIL = concat('The login {name} has the issuer ', to_json(stored.issuer), ', not ', to_json(issuer), '.'),
       HINT = 'Take the lock from that cluster, or undo the login and create it with another --issuer.';
   ELSIF token < stored.token THEN
-    RAISE USING ERRCODE = '{stale_code}', MESSAGE = {stale},
+    RAISE USING ERRCODE = 'ZF001', MESSAGE = 'fencepost: stale fencing token: presented ' || token || ', required ' || (stored.token),
       DETAIL = concat('A newer holder has used ', to_json(resource), '.');
   ELSIF ARRAY(SELECT rolname::text FROM pg_roles WHERE rolname ~ '^{name}_[0-9]+$') <> ARRAY[login] THEN
     RAISE object_not_in_prerequisite_state USING

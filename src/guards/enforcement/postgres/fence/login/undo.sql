@@ -1,5 +1,9 @@
+-- Drops a login, inside block.sql, and keeps the marks. It stops while the login has sessions. It keeps the roles if they
+-- belong to another database, because all databases of a server share them.
+
   needed := needed || roles;
-{borrow_roles}
+  {borrow_roles}
+
   IF to_regclass('"{name}_gate".login') IS NULL THEN
     RAISE WARNING USING MESSAGE = 'fencepost: this database has no login {name}';
   ELSE
