@@ -88,8 +88,6 @@ pub(super) const STALE: &str = "fencepost: stale fencing token: presented ";
 /// The text between the presented and the required token.
 pub(super) const REQUIRED: &str = ", required ";
 
-/// Not a refusal: the message of a write that fails because the triggers are for an earlier state of the table.
-pub(super) const CHANGED: &str = "fencepost: the key or the token column has changed; print the script of fencepost guard sql again, and apply it";
 /// Why a script stops at marks that it cannot take over.
 pub(super) const OTHER_KEY: &str = "the table of marks is for other columns; use the earlier --key and --token-column, or migrate that table";
 
@@ -135,7 +133,7 @@ mod tests {
         for message in [
             "",
             "duplicate key",
-            CHANGED,
+            "fencepost: the key or the token column has changed",
             "fencepost: ",
             "fencepost: stale fencing token: presented x, required 7",
             "fencepost: stale fencing token: presented 5",

@@ -1,17 +1,22 @@
-//! Required fences in MySQL.
+//! Required fences in MySQL: a table accepts a write only if the transaction has raised the mark of the row's resource.
 //!
-//! As in PostgreSQL, a trigger on the marks makes a [`note`] of each admission, and the triggers on a [`table`] look
-//! for it. [`marks`] has what the tables of a database share.
+//! A trigger on the [`marks`] records each raised mark in a table, together with the name of its transaction. We call this
+//! record a *note*. The triggers on a [`table`] with data then look for the note of each row's resource and of their own
+//! transaction. **The invariant: a transaction has a note only while it locks that mark, which has its token.** A newer
+//! holder must raise the same mark first, so it waits until that transaction has ended.
+//!
+//! For example, a holder presents token 33, writes and commits. If the same connection then writes again without a fence,
+//! the note is still there, but it names the earlier transaction, so the write fails. `marks/note.sql` shows why a note
+//! neither outlives the lock nor arises by accident. PostgreSQL has the same design, but keeps its notes in settings.
 //!
 //! Each statement commits by itself. So [`checks`] come first, and after every later step, valid writes pass and a
 //! protected table is still protected. The triggers call no routine, because a dump omits routines by default.
 
 mod checks;
 mod marks;
-mod note;
 mod table;
 
-use super::super::{Dialect, RequiredFenceScript, Script, name::Table};
+use crate::enforcement::{Dialect, RequiredFenceScript, Script, name::Table};
 
 const LIMITS: &str = "\
 A migration or a repair runs CALL fencepost_allow_unfenced() in its transaction. This guards against mistakes, not
@@ -22,37 +27,37 @@ or log_bin_trust_function_creators = 1. Each statement commits by itself: if the
 Also apply it again after you rebuild the table as a copy, or rename a column of the resource.
 mysqldump silently omits the triggers unless its account has TRIGGER. docs/guards/required-fence-mysql.md has a check.";
 
-pub(in super::super) fn apply_requirement(plan: &RequiredFenceScript) -> Script {
+pub(in crate::enforcement) fn apply_requirement(plan: &RequiredFenceScript) -> Script {
     let header = format!(
         "fencepost: refuse writes whose transaction has not raised the mark of their resource.\n{LIMITS}"
     );
     script(&header, |script| {
         let marks = &plan.marks.table;
-        let checks = checks::server() + &checks::marks(marks) + &checks::table(plan);
+        let checks = [checks::server(), checks::marks(marks), checks::table(plan)];
         checks::run(marks, script, &checks);
         marks::apply(marks, script);
         table::apply(plan, script);
     })
 }
 
-pub(in super::super) fn undo_requirement(table: &Table) -> Script {
+pub(in crate::enforcement) fn undo_requirement(table: &Table) -> Script {
     let header =
         "fencepost: let one table accept writes without a fence again. The marks stay protected.";
     script(header, |script| table::undo(table, script))
 }
 
-pub(in super::super) fn apply_function(marks: &Table) -> Script {
+pub(in crate::enforcement) fn apply_function(marks: &Table) -> Script {
     let header = "fencepost: create fencepost_fence(resource, issuer, token), and protect the marks against lowering.";
     script(header, |script| {
-        checks::run(marks, script, &(checks::server() + &checks::marks(marks)));
+        checks::run(marks, script, &[checks::server(), checks::marks(marks)]);
         marks::apply(marks, script);
     })
 }
 
-pub(in super::super) fn undo_function(marks: &Table) -> Script {
+pub(in crate::enforcement) fn undo_function(marks: &Table) -> Script {
     let header = "fencepost: drop fencepost_fence and all that came with it. All marks are kept.";
     script(header, |script| {
-        checks::run(marks, script, &checks::marks_are_unused(marks));
+        checks::run(marks, script, &[checks::marks_are_unused(marks)]);
         marks::undo(marks, script);
     })
 }
@@ -78,21 +83,12 @@ struct Trigger {
 }
 
 impl Trigger {
-    fn replace(&self, script: &mut Script, why: &str, when: &str, table: &Table, body: &str) {
+    /// `create` makes the statement that creates the trigger. Its argument is the text between CREATE TRIGGER and the time.
+    fn replace(&self, script: &mut Script, why: &str, create: impl Fn(&str) -> String) {
         let Self { name, spare } = self;
-        let definition = format!(
-            "{when} ON {} FOR EACH ROW\nBEGIN\n{body}END",
-            table.quoted()
-        );
-        script.add_step(
-            why,
-            format!("CREATE TRIGGER IF NOT EXISTS {spare} {definition}"),
-        );
+        script.add_step(why, create(&format!("IF NOT EXISTS {spare}")));
         script.add_step("", format!("DROP TRIGGER IF EXISTS {name}"));
-        script.add_step(
-            "The same under its lasting name.",
-            format!("CREATE TRIGGER {name} {definition}"),
-        );
+        script.add_step("The same under its lasting name.", create(name));
         script.add_step("", format!("DROP TRIGGER {spare}"));
     }
 

@@ -1,17 +1,18 @@
-//! The triggers for MariaDB and MySQL, which accept the same statements here.
+//! The triggers for a table whose rows carry their token, in MariaDB and MySQL, which accept the same statements here.
 //!
 //! These triggers cannot see which columns a statement sets, so an UPDATE without a token looks like one that
 //! presents the row's own token. Some writes fire no trigger at all. The script's header documents both.
 
+mod checks;
 mod marks;
 
 use fencepost_core::guard::EqualTokens;
 
-use super::checks;
 use crate::enforcement::{
-    Deletes, Enforcement, Script, TriggerRefusal,
+    Deletes, Enforcement, Script,
+    name::Name,
     plan::join_columns,
-    refusal::{CHANGED, REQUIRED, STALE},
+    sql_file::{join_blocks, sql},
 };
 
 const LIMITS: &str = "\
@@ -28,8 +29,8 @@ const UNNAMED: &str = "\
 An UPDATE that does not set the token column looks like one that presents the row's own token, and passes. With
 --equal-tokens refuse, every UPDATE must carry a higher token, so that such a statement is refused.";
 
-/// The names of the triggers that stay.
-pub(super) const TRIGGERS: [&str; 5] = ["update", "insert", "delete", "keep", "judge"];
+/// The names of the triggers that stay. Each has a SQL file of the same name.
+const TRIGGERS: [&str; 5] = ["update", "insert", "delete", "keep", "judge"];
 
 /// The names of the triggers that exist only while a script runs. With an underscore, they could be those of another table.
 const BARRIERS: [&str; 3] = ["noupdate", "noinsert", "nodelete"];
@@ -40,7 +41,7 @@ pub(in crate::enforcement) fn apply(plan: &Enforcement) -> Script {
         EqualTokens::Once => LIMITS.to_owned(),
     };
     let mut script = plan.apply_script(&limits, "BIGINT");
-    checks::preflight(plan, &mut script);
+    checks::run(plan, &mut script);
     let marks = match plan.deletes {
         Deletes::Refuse => String::new(),
         Deletes::KeepMark => {
@@ -53,36 +54,11 @@ pub(in crate::enforcement) fn apply(plan: &Enforcement) -> Script {
         format!("LOCK TABLES {} WRITE{marks}", plan.table.quoted()),
     );
     create_barriers(plan, &mut script);
-    replace_trigger(
-        plan,
-        &mut script,
-        "Checks each row that an UPDATE changes, also by ON DUPLICATE KEY. One refused row rolls back the whole\n\
-         statement. The trigger sees the row as it is once locked, at every isolation level.",
-        ("update", "BEFORE UPDATE"),
-        &update_body(plan),
-    );
-    let token = plan.token.quoted();
-    let no_token = format!(
-        "  IF NEW.{token} IS NULL OR NEW.{token} < 0 THEN\n    {}\n  END IF;\n",
-        signal(&TriggerRefusal::NoToken)
-    );
-    replace_trigger(
-        plan,
-        &mut script,
-        "A new row carries a token, or 0 if no holder has written it yet.",
-        ("insert", "BEFORE INSERT"),
-        &no_token,
-    );
+    update(plan, &mut script);
+    insert(plan, &mut script);
     match plan.deletes {
         Deletes::Refuse => {
-            replace_trigger(
-                plan,
-                &mut script,
-                "A DELETE carries no token, and a row created again would have lost its mark. This also refuses REPLACE\n\
-                 over an existing row, which deletes it first.",
-                ("delete", "BEFORE DELETE"),
-                &format!("  {}\n", signal(&TriggerRefusal::Delete)),
-            );
+            refuse_deletes(plan, &mut script);
             drop_triggers(plan, &mut script, &["keep", "judge"]);
         }
         Deletes::KeepMark => {
@@ -109,22 +85,66 @@ pub(in crate::enforcement) fn undo(plan: &Enforcement) -> Script {
     script
 }
 
-/// A script that fails loses its lock, possibly after it has dropped a trigger. These triggers then refuse all writes.
-/// They also show that the account may create triggers: with binary logging, MySQL lets it drop ones that it cannot
-/// create. MySQL has IF NOT EXISTS from 8.0.29 on; each server reads only its own comment.
 fn create_barriers(plan: &Enforcement, script: &mut Script) {
     let mut why = "Until the end of this script, three triggers refuse all writes, in case it stops half-way.";
     for (part, event) in BARRIERS.into_iter().zip(["UPDATE", "INSERT", "DELETE"]) {
-        script.add_step(
-            std::mem::take(&mut why),
-            format!(
-                "CREATE TRIGGER /*!80029 IF NOT EXISTS */ /*M! IF NOT EXISTS */ {} BEFORE {event} ON {} FOR EACH ROW\n  \
-                 SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'fencepost: the script of fencepost guard sql stopped half-way, so apply it again'",
-                plan.table.object_name(part),
-                plan.table.quoted()
-            ),
+        let create = sql!(
+            "barrier.sql",
+            trigger = plan.table.object_name(part),
+            event = event,
+            table = plan.table.quoted(),
         );
+        script.add_step(std::mem::take(&mut why), create);
     }
+}
+
+fn update(plan: &Enforcement, script: &mut Script) {
+    let token = plan.token.quoted();
+    let same_key = join_columns(&plan.key, " AND ", |column| {
+        format!("OLD.{0} <=> NEW.{0}", column.quoted())
+    });
+    let keep_issuer = |column: &Name| sql!("keep_issuer.sql", issuer = column.quoted());
+    let create = sql!(
+        "update.sql",
+        trigger = plan.table.object_name("update"),
+        table = plan.table.quoted(),
+        token = token,
+        stale_operator = plan.stale_operator(),
+        required_token = plan.required_token(&format!("OLD.{token}")),
+        same_key = same_key,
+        keep_issuer = join_blocks(plan.immutable_column.iter().map(keep_issuer)),
+    );
+    let why = "Checks each row that an UPDATE changes, also by ON DUPLICATE KEY. One refused row rolls back the whole\n\
+               statement. The trigger sees the row as it is once locked, at every isolation level.";
+    replace_trigger(plan, script, "update", why, create);
+}
+
+fn insert(plan: &Enforcement, script: &mut Script) {
+    let create = sql!(
+        "insert.sql",
+        trigger = plan.table.object_name("insert"),
+        table = plan.table.quoted(),
+        token = plan.token.quoted(),
+    );
+    let why = "A new row carries a token, or 0 if no holder has written it yet.";
+    replace_trigger(plan, script, "insert", why, create);
+}
+
+fn refuse_deletes(plan: &Enforcement, script: &mut Script) {
+    let create = sql!(
+        "delete.sql",
+        trigger = plan.table.object_name("delete"),
+        table = plan.table.quoted(),
+    );
+    let why = "A DELETE carries no token, and a row created again would have lost its mark. This also refuses REPLACE\n\
+               over an existing row, which deletes it first.";
+    replace_trigger(plan, script, "delete", why, create);
+}
+
+/// MySQL has no CREATE OR REPLACE TRIGGER.
+fn replace_trigger(plan: &Enforcement, script: &mut Script, part: &str, why: &str, create: String) {
+    drop_triggers(plan, script, &[part]);
+    script.add_step(why, create);
 }
 
 fn drop_triggers(plan: &Enforcement, script: &mut Script, parts: &[&str]) {
@@ -132,81 +152,4 @@ fn drop_triggers(plan: &Enforcement, script: &mut Script, parts: &[&str]) {
         let sql = format!("DROP TRIGGER IF EXISTS {}", plan.table.object_name(part));
         script.add_step("", sql);
     }
-}
-
-/// The errors of a trigger after a change of the table's columns: an unknown column, and a key that the table of
-/// marks cannot store (out of range, truncated, of another type, too long) or compare.
-const CHANGE_ERRORS: &str = "1054, 1264, 1265, 1292, 1366, 1406, 1267";
-
-/// MySQL has no CREATE OR REPLACE TRIGGER. The body may use the variables that are declared here.
-fn replace_trigger(
-    plan: &Enforcement,
-    script: &mut Script,
-    why: &str,
-    (part, when): (&str, &str),
-    body: &str,
-) {
-    drop_triggers(plan, script, &[part]);
-    script.add_step(
-        why,
-        format!(
-            "CREATE TRIGGER {} {when} ON {} FOR EACH ROW\nBEGIN\n  \
-             DECLARE fencepost_text VARCHAR(128);\n  DECLARE fencepost_mark BIGINT;\n  \
-             DECLARE EXIT HANDLER FOR {CHANGE_ERRORS}\n    {}\n{body}END",
-            plan.table.object_name(part),
-            plan.table.quoted(),
-            signal_changed()
-        ),
-    );
-}
-
-fn signal_changed() -> String {
-    format!("SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = '{CHANGED}';")
-}
-
-pub(super) fn signal(refused: &TriggerRefusal) -> String {
-    format!(
-        "SIGNAL SQLSTATE '{}' SET MESSAGE_TEXT = '{refused}';",
-        refused.sqlstate()
-    )
-}
-
-/// SIGNAL takes no expression, so the message goes through a variable.
-pub(super) fn signal_stale(presented: &str, required: &str) -> String {
-    let some = TriggerRefusal::Stale {
-        presented: 0,
-        required: 0,
-    };
-    format!(
-        "SET fencepost_text = CONCAT('{STALE}', {presented}, '{REQUIRED}', {required});\n    \
-         SIGNAL SQLSTATE '{}' SET MESSAGE_TEXT = fencepost_text;",
-        some.sqlstate()
-    )
-}
-
-fn update_body(plan: &Enforcement) -> String {
-    let token = plan.token.quoted();
-    let stale = signal_stale(
-        &format!("NEW.{token}"),
-        &plan.required_token(&format!("OLD.{token}")),
-    );
-    let same = join_columns(&plan.key, " AND ", |column| {
-        format!("OLD.{0} <=> NEW.{0}", column.quoted())
-    });
-    let mut body = format!(
-        "  IF NEW.{token} IS NULL OR NEW.{token} < 0 THEN\n    {}\n  END IF;\n  \
-         IF NEW.{token} {} OLD.{token} THEN\n    {stale}\n  END IF;\n  \
-         IF NOT ({same}) THEN\n    {}\n  END IF;\n",
-        signal(&TriggerRefusal::NoToken),
-        plan.stale_operator(),
-        signal(&TriggerRefusal::KeyChange)
-    );
-    if let Some(column) = &plan.immutable_column {
-        body += &format!(
-            "  IF NOT (OLD.{0} <=> NEW.{0}) THEN\n    {1}\n  END IF;\n",
-            column.quoted(),
-            signal(&TriggerRefusal::IssuerChange)
-        );
-    }
-    body
 }
