@@ -1,6 +1,7 @@
 //! The refusals of the triggers, and how a program recognizes them.
 //!
-//! The texts and codes are stable: programs in other languages match on them.
+//! The texts and codes are stable: programs in other languages match on them. The SQL files spell them out, and
+//! `tests/guards/enforcement/sql_files.rs` checks that they agree with this file.
 
 /// The prefix of every refusal.
 const PREFIX: &str = "fencepost: ";
@@ -84,12 +85,9 @@ impl TriggerRefusal {
 }
 
 /// The text of [`TriggerRefusal::Stale`] before the presented token.
-pub(super) const STALE: &str = "fencepost: stale fencing token: presented ";
+const STALE: &str = "fencepost: stale fencing token: presented ";
 /// The text between the presented and the required token.
-pub(super) const REQUIRED: &str = ", required ";
-
-/// Why a script stops at marks that it cannot take over.
-pub(super) const OTHER_KEY: &str = "the table of marks is for other columns; use the earlier --key and --token-column, or migrate that table";
+const REQUIRED: &str = ", required ";
 
 fn leading_number(text: &str) -> Option<(u64, &str)> {
     let end = text

@@ -3,11 +3,11 @@
 //! SQLite accepts a trigger that names missing columns, and then fails at each write. Outside a trigger it
 //! cannot raise a text, so the name of a failing constraint is the message.
 
-use super::super::{
+use crate::enforcement::{
     Deletes, Enforcement, Script,
     name::{Name, Table},
     plan::join_columns,
-    refusal::OTHER_KEY,
+    sql_file::sql,
 };
 
 /// A message, and a query that is true if the table has this fault.
@@ -101,33 +101,24 @@ fn check_columns(plan: &Enforcement) -> Vec<Check> {
     ]
 }
 
-/// Defines `unique_keys`: the table's unique indexes and its INTEGER PRIMARY KEY, each with its sorted columns in
-/// one string. An index `(x) WHERE x IS NOT NULL` does not count as partial, since NULL conflicts with nothing anyway.
 fn unique_keys(plan: &Enforcement) -> String {
-    let (table, schema) = (arguments(&plan.table), schema(&plan.table));
     let file = plan.table.schema();
-    let file = file.map_or_else(|| "main".to_owned(), Name::quoted);
     // Without white space, quotes and parentheses.
-    let bare = [9, 10, 13, 32, 34, 40, 41, 91, 93, 96]
+    let bare_sql = [9, 10, 13, 32, 34, 40, 41, 91, 93, 96]
         .iter()
         .fold("lower(sql)".to_owned(), |sql, code| {
             format!("replace({sql}, char({code}), '')")
         });
-    format!(
-        "indexes (name, partial, columns) AS (\n  \
-         SELECT i.name, i.partial, (SELECT group_concat(coalesce(lower(name), ''), char(10))\n      \
-         FROM (SELECT name FROM pragma_index_info(i.name, {schema}) ORDER BY lower(name)))\n    \
-         FROM pragma_index_list({table}) AS i WHERE i.\"unique\"\n  \
-         UNION ALL SELECT NULL, 0, lower(name) FROM pragma_table_xinfo({table})\n    \
-         WHERE pk AND NOT EXISTS (SELECT 1 FROM pragma_index_list({table}) WHERE origin = 'pk')),\n\
-         unique_keys (name, partial, columns) AS (\n  \
-         SELECT i.name, i.partial AND NOT EXISTS (SELECT 1 FROM {file}.sqlite_master WHERE type = 'index' AND name = i.name\n    \
-         AND substr({bare},\n      \
-         -length('where' || i.columns || 'isnotnull')) = 'where' || i.columns || 'isnotnull'), i.columns FROM indexes AS i)"
+    sql!(
+        "unique_keys.sql",
+        table_name = plan.table.name().literal(),
+        schema_name = schema(&plan.table),
+        schema = file.map_or_else(|| "main".to_owned(), Name::quoted),
+        bare_sql = bare_sql,
     )
 }
 
-/// A key as in `unique_keys`.
+/// A key as in `unique_keys.sql`.
 fn sorted(columns: &[Name]) -> String {
     let mut names = columns.to_vec();
     names.sort_by_key(|name| name.text().to_ascii_lowercase());
@@ -190,5 +181,6 @@ fn check_marks(plan: &Enforcement) -> Check {
         arguments(&plan.table),
         arguments(&plan.marks_table())
     );
-    (OTHER_KEY, query)
+    let message = "the table of marks is for other columns; use the earlier --key and --token-column, or migrate that table";
+    (message, query)
 }

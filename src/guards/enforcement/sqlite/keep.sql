@@ -1,0 +1,11 @@
+-- With --deletes keep-mark. Guarantees that the table {marks} has a tombstone for a deleted row, with at least its token.
+-- judge.sql checks a new row against that.
+--
+-- This is no upsert, because in a trigger, the outer statement's OR REPLACE or OR IGNORE would override its clause. So a
+-- key may have several tombstones.
+
+CREATE TRIGGER {trigger} AFTER DELETE ON {table} FOR EACH ROW
+BEGIN
+  INSERT INTO {marks} ({key}, {token}) SELECT {old_key}, OLD.{token} WHERE TRUE
+    AND NOT EXISTS (SELECT 1 FROM {marks} AS m WHERE {mark_has_key} AND m.{token} >= OLD.{token});
+END
