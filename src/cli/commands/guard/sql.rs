@@ -4,14 +4,15 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use fencepost_core::guard::EqualTokens;
+use fencepost_core::{guard::EqualTokens, resource::IssuerName};
 use fencepost_guards::enforcement::{
     Deletes, Dialect, Enforcement, EnforcementError, FenceFunctionScript, GuardTableScript,
-    IdleTimeoutScript, IssuerTableScript, RequiredFenceScript, Script, UnnamedToken,
+    IdleTimeoutScript, IssuerTableScript, LoginScript, RequiredFenceScript, Script, UnnamedToken,
 };
 
-use super::login::setup::SetupArgs;
+use super::login::NOT_SHARED;
 use crate::output::exit::{self, Failure, USAGE};
+use crate::session::shared_lock;
 use crate::text::duration;
 
 const AFTER_HELP: &str = "\
@@ -47,7 +48,7 @@ Examples:
   fencepost guard sql --dialect postgres --issuer-table lock_grants    # tokens without a cluster";
 
 /// The options that do not fit a required fence, its function, or a login.
-pub(super) const NOT_FOR_FENCES: [&str; 11] = [
+const NOT_FOR_FENCES: [&str; 11] = [
     "table",
     "token_column",
     "key-columns",
@@ -141,7 +142,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     fence: FenceArgs,
     #[command(flatten)]
-    login: SetupArgs,
+    login: LoginArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -171,6 +172,48 @@ struct FenceArgs {
     /// protect the marks. --require-fence includes this
     #[arg(long, conflicts_with_all = ["require_fence", "resource", "exempt_inserts", "exempt_columns", "observe"])]
     fence_function: bool,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Fenced logins (PostgreSQL)")]
+#[group(requires_all = ["guard_table", "login", "issuer", "member_of"], conflicts_with_all = NOT_FOR_FENCES)]
+#[group(conflicts_with_all = ["require_fence", "fence_function", "exempt_inserts", "exempt_columns", "observe", "idle_timeout"])]
+struct LoginArgs {
+    /// Create the role NAME_0, which each holder renames to NAME_TOKEN, and the role NAME_gate, which may only call
+    /// the procedure that does so. NAME has up to 43 of the characters a to z, 0 to 9 and _. The table of marks and
+    /// its schema are created if they are missing
+    #[arg(long, value_name = "NAME")]
+    login: Option<String>,
+    /// Name of your cluster, as `fencepost status` shows it. The login refuses the tokens of other issuers
+    #[arg(long, value_name = "NAME")]
+    issuer: Option<IssuerName>,
+    /// Role with which the job connects today. The login gets its rights and its settings, and this role owns the
+    /// job's new tables
+    #[arg(long, value_name = "ROLE")]
+    member_of: Option<String>,
+}
+
+impl LoginArgs {
+    /// Returns `None` without `--login`.
+    fn plan(
+        &self,
+        dialect: Dialect,
+        marks: &str,
+        resource: Option<&str>,
+    ) -> Result<Option<LoginScript>, EnforcementError> {
+        let (Some(name), Some(issuer), Some(role)) = (&self.login, &self.issuer, &self.member_of)
+        else {
+            return Ok(None);
+        };
+        let resource = resource.unwrap_or(name);
+        if resource
+            .parse()
+            .is_ok_and(|it| shared_lock::lock_of(&it).is_some())
+        {
+            return Err(EnforcementError::InvalidOptions(NOT_SHARED));
+        }
+        LoginScript::new(dialect, marks, name, resource, issuer, role).map(Some)
+    }
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]

@@ -1,12 +1,11 @@
 //! `fencepost guard login`: runs a command with a PostgreSQL login that earlier holders cannot use.
 //!
-//! [`setup`] has the options that create the login. [`gate`] calls its procedure, with the connection of [`gate_url`], and
-//! [`environment`] passes the login to the command.
+//! [`gate`] calls the login's procedure, with the connection of [`gate_url`], and [`environment`] passes the login to the
+//! command. `fencepost guard sql --login` creates the login.
 
 mod environment;
 mod gate;
 mod gate_url;
-pub(super) mod setup;
 
 use std::{ffi::OsString, os::unix::process::CommandExt as _, process::Command, time::Duration};
 
@@ -19,7 +18,7 @@ use crate::output::exit::{self, Failure, USAGE};
 use crate::session::{caller, shared_lock};
 use crate::text::duration;
 
-const NOT_SHARED: &str = "a fenced login does not fit a shared lock, because each holder would end the sessions of \
+pub(super) const NOT_SHARED: &str = "a fenced login does not fit a shared lock, because each holder would end the sessions of \
     the others; hold an ordinary lock, or fence each transaction";
 
 #[derive(Debug, clap::Args)]
