@@ -37,6 +37,40 @@
 //! transaction for each write. With [`IdleTimeoutScript`], PostgreSQL ends the fenced transaction of a frozen holder.
 //!
 //! A refusal is a database error with a text and a code that [`TriggerRefusal`] parses.
+//!
+//! # Reading the SQL
+//!
+//! Each function, procedure and trigger is a `.sql` file in the source of this module. The file begins with what the
+//! routine guarantees, and why. Rust chooses the files and fills in quoted values, by the two rules of `sql_file.rs`.
+//! `tests/cli/recorded_sql` has whole scripts as they are printed.
+//!
+//! The *mark* of a resource is the highest token that has been admitted for it. It is stored either in a table of marks,
+//! for a required fence, or in the token column of the row itself.
+//!
+//! With a required fence, a write meets these files, in this order:
+//!
+//! | step | in `postgres/fence/` | in `mysql/fence/` |
+//! |---|---|---|
+//! | The transaction presents its token, which raises and locks the mark. The libraries send the same statements. | `marks/fence.sql` | `marks/fence.sql` |
+//! | If there is an idle timeout, it starts. | `idle/limit_idle_time.sql` | |
+//! | A trigger on the marks records the admission in a *note*, which counts only in this transaction. | `marks/note.sql` | `marks/note.sql` |
+//! | The write fires a trigger on the data, | `row_check/row_check.sql` | `table/trigger.sql`, `table/move_trigger.sql` |
+//! | which looks for the note of the row's resource, | `row_check/find_note.sql` or `row_check/find_row_notes.sql` | `table/check_row.sql` |
+//! | and otherwise refuses the write. | `row_check/refuse.sql` | `table/check_row.sql` |
+//! | Meanwhile, no statement can remove the mark. | `marks/protect.sql` | `marks/keep.sql` |
+//!
+//! With a token column, a write meets these:
+//!
+//! | statement | in `postgres/token_column/` | in `mysql/token_column/` | in `sqlite/` |
+//! |---|---|---|---|
+//! | UPDATE | `named.sql`, `update.sql` | `update.sql` | `update.sql`, `named.sql`, `unnamed.sql` |
+//! | INSERT | `insert.sql` | `insert.sql` | `insert.sql` |
+//! | DELETE | `delete.sql` | `delete.sql` | `delete.sql` |
+//! | DELETE with [`Deletes::KeepMark`] | `keep.sql` | `keep.sql` | `keep.sql` |
+//! | INSERT with [`Deletes::KeepMark`] | `insert.sql`, `keep.sql` | `insert.sql`, `judge.sql` | `insert.sql`, `judge.sql` |
+//!
+//! A fenced login checks no single write: `postgres/fence/login/routines.sql` locks earlier holders out before a job starts.
+//! The other files are blocks that these name, the functions for bypasses and for the status, and the steps of the scripts.
 
 mod error;
 mod idle_timeout;

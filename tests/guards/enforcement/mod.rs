@@ -14,6 +14,7 @@ mod repair;
 #[cfg(feature = "system")]
 mod required;
 mod schemas;
+mod sql_files;
 mod tables;
 mod tools;
 mod undo;

@@ -21,7 +21,8 @@
 --
 -- Deliberate SQL can make a note: an account that may fence can also increment `admissions` by hand.
 --
--- No other transaction can overwrite the note meanwhile, because it would first have to lock the mark.
+-- A resource has one row, but no other transaction can overwrite it meanwhile: it would first have to lock the mark.
+-- {trigger} is the trigger's name, after IF NOT EXISTS for the spare copy of ../mod.rs.
 --
 -- NEVER CHANGE THE COLUMNS OF A NOTE OR THE NAME OF A TRANSACTION. The triggers of tables from earlier releases still read
 -- the notes. Each routine repeats the statements that name the transaction, because a dump omits routines by default, so

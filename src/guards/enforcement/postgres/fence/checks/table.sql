@@ -1,7 +1,7 @@
 -- A step of a migration. Guarantees that every row of the table will fire the triggers, and that the migration does not
 -- replace the function of another table. A renamed table keeps its function, whose name comes from the old name.
 --
--- Blocks: exists.sql and heirs.sql of ../../checks, and resource_column.sql and exempt_column.sql for each such column.
+-- Blocks: ../../checks/exists.sql, ../../checks/heirs.sql, and resource_column.sql or exempt_column.sql for each such column.
 
 /* Stops unless the triggers can check all rows of the table. */
 {check_exists}
