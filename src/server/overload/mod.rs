@@ -65,6 +65,9 @@ const GAP_MAX: Duration = Duration::from_millis(500);
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Operators filter the log by this name, so it does not follow the name of the module.
+const LOG_TARGET: &str = "fencepost_server::lateness";
+
 /// The remedy for a node that is short of CPU time.
 pub(crate) const CPU_ADVICE: &str = "give it more CPU time, at least a quarter of a core and no CPU limit, or reduce its load. \
      With less than a quarter of a core, start all nodes with --heartbeat 200ms --election-min 1s --election-max 2s";
@@ -129,6 +132,7 @@ impl OverloadDetector {
                 next_warning = now + WARNING_INTERVAL;
                 let delays = self.total_delay() - total_before;
                 tracing::warn!(
+                    target: LOG_TARGET,
                     late_percent = 100 * delays.as_millis() / (now - start).as_millis(),
                     advice = CPU_ADVICE,
                     "this node is short of CPU time, and runs late"
@@ -193,9 +197,9 @@ impl OverloadDetector {
 fn warn_of_pause(gap: Duration, was_suspended: bool) {
     let gap_ms = gap.as_millis();
     if was_suspended {
-        tracing::warn!(gap_ms, "this process was suspended");
+        tracing::warn!(target: LOG_TARGET, gap_ms, "this process was suspended");
     } else {
-        tracing::warn!(gap_ms, "this node has stalled for lack of CPU time");
+        tracing::warn!(target: LOG_TARGET, gap_ms, "this node has stalled for lack of CPU time");
     }
 }
 
@@ -209,7 +213,7 @@ mod tests {
 
     #[test]
     fn only_delays_of_a_quarter_of_the_time_make_a_node_overloaded() {
-        // The last two columns have the first tick after which the node is delayed, and late.
+        // The last two columns have the first tick after which the node is delayed, and overloaded.
         for (cause, delay, every, delayed, overloaded) in [
             ("a noisy neighbour", 55, 500, Some(2), None),
             ("longer stalls", 110, 500, Some(2), None),

@@ -53,7 +53,11 @@ impl Suspensions {
             }
         });
         if let Err(error) = started {
-            tracing::warn!(%error, "cannot start a thread, so a lack of CPU time may be logged as a suspension");
+            tracing::warn!(
+                target: super::LOG_TARGET,
+                %error,
+                "cannot start a thread, so a lack of CPU time may be logged as a suspension"
+            );
         }
         suspensions
     }

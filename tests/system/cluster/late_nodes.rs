@@ -66,8 +66,9 @@ async fn a_stopped_process_is_named_as_suspended() {
     cluster.process(1).pause_and_wait();
     sleep(Duration::from_secs(2)).await;
     cluster.process(1).resume();
-    cluster
+    let line = cluster
         .wait_for_warning(1, "this process was suspended")
         .await;
+    assert!(line.contains("fencepost_server::lateness"), "{line}");
     assert!(metric(&cluster, "fencepost_pauses_total").await >= 1.0);
 }
