@@ -61,7 +61,7 @@ use ticks::{DELAY_MAX, DELAYS_MIN, LateTicks, OverloadSamples, PERIOD, TICK};
 const DELAY_NORMAL: Duration = Duration::from_millis(2);
 
 /// A longer time between two ticks is a pause.
-const GAP_MAX: Duration = Duration::from_millis(500);
+const PAUSED_AFTER: Duration = Duration::from_millis(500);
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -109,7 +109,7 @@ impl OverloadDetector {
     pub(crate) async fn measure(self, pauses: Counter) -> Infallible {
         let suspensions = Suspensions::start();
         let (mut ticks, mut samples) = (LateTicks::default(), OverloadSamples::default());
-        let mut gaps = clock::GapDetector::new(clock::now(), GAP_MAX);
+        let mut gaps = clock::GapDetector::new(clock::now(), PAUSED_AFTER);
         let mut next_warning = clock::now();
         loop {
             let (start, total_before) = (clock::now(), self.total_delay());

@@ -14,10 +14,10 @@ use std::{
 
 use crate::clock;
 
-const TICK: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A thread that overruns a small CPU limit can stop its process for more than one period.
-const GAP_MAX: Duration = Duration::from_millis(400);
+const SUSPENDED_AFTER: Duration = Duration::from_millis(400);
 
 /// Notices when the whole process has not run. Dropping it ends its thread.
 pub(super) struct Suspensions {
@@ -48,7 +48,7 @@ impl Suspensions {
         }
         let thread = std::thread::Builder::new().name("suspensions".to_owned());
         let started = thread.spawn(move || {
-            while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+            while stopped.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 lock(&ticks).record(clock::now());
             }
         });
@@ -82,7 +82,7 @@ impl Ticks {
     }
 
     fn is_overdue(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.last) > GAP_MAX
+        now.saturating_duration_since(self.last) > SUSPENDED_AFTER
     }
 }
 
@@ -119,7 +119,7 @@ mod tests {
         // A busy machine may stop the whole process now and then.
         for _ in 0..30 {
             let since = clock::now();
-            tokio::time::sleep(2 * GAP_MAX).await;
+            tokio::time::sleep(2 * SUSPENDED_AFTER).await;
             if !suspensions.has_resumed(since, clock::now()) {
                 return;
             }

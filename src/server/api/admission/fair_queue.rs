@@ -143,7 +143,7 @@ struct CallerQueue {
 /// The pool and the queue in which a call counts, and its weight.
 #[derive(Clone, Copy, Debug)]
 struct Place {
-    step: usize,
+    step_index: usize,
     priority: Priority,
     key: (CallerKey, u64),
     weight: usize,
@@ -200,7 +200,7 @@ impl FairQueue {
         priority: Priority,
         now: Instant,
     ) -> Turn<'_> {
-        let (step, term, weight, is_overloaded) = match step {
+        let (step_index, term, weight, is_overloaded) = match step {
             Step::Execute {
                 weight,
                 is_overloaded,
@@ -211,7 +211,7 @@ impl FairQueue {
             } => (1, term, 1, is_overloaded),
         };
         let place = Place {
-            step,
+            step_index,
             priority,
             key: (caller, term),
             weight,
@@ -252,7 +252,7 @@ impl State {
 
     /// Also returns whether the node is shared.
     fn pool(&mut self, place: Place) -> (&mut Pool, bool) {
-        let pool = &mut self.pools[place.step][place.priority as usize];
+        let pool = &mut self.pools[place.step_index][place.priority as usize];
         (pool, self.shared_until.is_some())
     }
 }

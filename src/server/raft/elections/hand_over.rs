@@ -170,7 +170,8 @@ impl Transfers {
                         "handing the leadership over because of this node's network or a lack of CPU time: check its \
                          firewall, MTU and CPU"
                     );
-                    paused_until = now + self.give_way(&view, to, stall.age(now)).await;
+                    paused_until =
+                        now + self.hand_over_and_abstain(&view, to, stall.age(now)).await;
                 }
                 if self.local.term() > view.term {
                     continue;
@@ -211,7 +212,12 @@ impl Transfers {
     }
 
     /// Like [`Self::hand_over`], for a leader whose last entries may never arrive.
-    async fn give_way(&self, view: &LeaderView, to: u64, stalled_for: Duration) -> Duration {
+    async fn hand_over_and_abstain(
+        &self,
+        view: &LeaderView,
+        to: u64,
+        stalled_for: Duration,
+    ) -> Duration {
         let timing = self.local.timing();
         // This node's own calls may work and its log is the longest, so it could win again.
         let abstain = async {

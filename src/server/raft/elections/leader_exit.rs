@@ -73,6 +73,9 @@ const ATTEMPTS_PER_TURN: u32 = 3;
 /// How many turns a follower takes before it leaves the election to the ordinary timer.
 const CAMPAIGN_ROUNDS: u32 = 5;
 
+/// Makes openraft ask for pre-votes before it raises the term. The module's invariant depends on this.
+const WITH_PRE_VOTE: bool = true;
+
 /// Pause before the next attempt to watch a leader that is alive but could not be watched.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -212,7 +215,9 @@ async fn campaign(
     tokio::time::sleep(DETECTION_DELAY + stagger * election_rank).await;
     for _ in 0..CAMPAIGN_ROUNDS {
         for _ in 0..ATTEMPTS_PER_TURN {
-            if !still_follows(raft, local, followed) || raft.trigger().elect(true).await.is_err() {
+            if !still_follows(raft, local, followed)
+                || raft.trigger().elect(WITH_PRE_VOTE).await.is_err()
+            {
                 return;
             }
             tokio::time::sleep(repeat).await;
