@@ -132,13 +132,13 @@ def slots(run: Run, cluster: Cluster) -> None:
     # The work takes much longer than a hand-over, so that waiters find all slots taken.
     full = replace(free, duration_ms=800 * unit, holders=12, resources=3, work_ms=40 * unit)
     for row, case, times_of in (
-        ("a free slot", free, History.acquire_times),
+        ("a free slot of a semaphore", free, History.acquire_times),
         ("hand-over of a slot after a long job", full, History.hand_over_times),
     ):
         for column, history in _with_each_ttl(run, cluster, row, case):
             _add_round_trips(run, row, column, times_of(history), unit)
     # Here the queue limits the rate, and not the slots. So no grant follows one certain release.
-    row = "between two grants of slots with short jobs, in round trips"
+    row = "time between two grants of a semaphore with short jobs, in round trips"
     short = replace(free, duration_ms=800 * unit, lead_in_ms=20 * unit, holders=12, slots=4)
     for column, history in _with_each_ttl(run, cluster, row, short):
         run.report.add(row, column, f"**{number(1000 / history.jobs_per_second() / unit)}**")
@@ -157,15 +157,18 @@ def shared(run: Run, cluster: Cluster) -> None:
     # Each lock has one holder of each side. Even the shortest job lets the other begin its wait.
     pairs = replace(free, duration_ms=200 * unit, holders=8, resources=4, work_ms=16 * unit)
     for column, history in _with_each_ttl(run, cluster, "both sides", replace(pairs, sides=both)):
-        for side in both:
-            row = f"hand-over from the other side to a waiting {side} holder"
+        for side, direction in (
+            (SHARED, "an exclusive holder to a shared one"),
+            (EXCLUSIVE, "a shared holder to an exclusive one"),
+        ):
+            row = f"hand-over from {direction}"
             _add_round_trips(run, row, column, history.hand_over_times(side), unit)
 
     short = replace(free, lead_in_ms=20 * unit, holders=4, sides=(EXCLUSIVE,))
     # After a long wait in the queue, a holder must claim its grant before it reads the other side.
     long = replace(short, duration_ms=300 * unit, holders=12, resources=4, work_ms=40 * unit)
     for length, case in {"short": short, "long": long}.items():
-        row = f"hand-over between exclusive holders after a {length} job"
+        row = f"hand-over between exclusive holders of a shared lock after a {length} job"
         for column, history in _with_each_ttl(run, cluster, row, case):
             _add_round_trips(run, row, column, history.hand_over_times(EXCLUSIVE), unit)
     _behind_busy_workers(run, cluster)
@@ -235,7 +238,8 @@ def jobs(run: Run, cluster: Cluster) -> None:
         row = f"32 workers with 32 slots beside {place}, jobs a second (at most {limit:.0f})"
         with steady_leader(cluster), run.watching_machine(f"jobs, {cluster.name}"):
             history = load.run(cluster, zone, workers)
-        run.report.add(row, cluster.name, f"**{number(history.jobs_per_second())}**")
+        cell = f"**{number(history.jobs_per_second())}**"
+        run.report.add(row, cluster.name, cell, higher_is_better=True)
 
 
 def restarts(run: Run, cluster: Cluster) -> None:
@@ -253,8 +257,9 @@ def restarts(run: Run, cluster: Cluster) -> None:
                 _restart_leader(cluster, how)
                 after.append(_near_acquire_ms(cluster))
                 far_leaders += cluster.leader().zone == FAR_ZONE
-        cells[f"the same after the leader's restart by {name}, ms"] = with_range(after)
-        cells[f"how often the far node then led, after {name}"] = f"{far_leaders} of {run.rounds}"
+        restart = f"after the leader's restart by {name}"
+        cells[f"an acquire with one far node, {restart}, ms"] = with_range(after)
+        cells[f"how often the far node led {restart}"] = f"{far_leaders} of {run.rounds}"
     run.report.add("an acquire with one far node, ms", cluster.name, with_range(before))
     for row, cell in cells.items():
         run.report.add(row, cluster.name, cell)
@@ -285,7 +290,11 @@ def commands(run: Run, cluster: Cluster) -> None:
     variants = {"": cluster.hold_command()}
     if isinstance(cluster, Fencepost):
         variants[", with a pinned cluster id"] = cluster.pinned_hold_command()
-    layouts = {"all nodes are near": NEAR_MS, "one is far": FARTHEST_MS, "one is off": None}
+    layouts = {
+        "all nodes are near": NEAR_MS,
+        "one node is far": FARTHEST_MS,
+        "one node is off": None,
+    }
     for layout, far_ms in layouts.items():
         run.lay_out(NEAR_MS, far_ms)
         with steady_leader(cluster) as zone, run.watching_machine(f"commands, {cluster.name}"):

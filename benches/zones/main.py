@@ -1,8 +1,9 @@
 """Compares fencepost with etcd and ZooKeeper across three zones, and prints a Markdown table.
 
 Each zone is a network namespace with one node, and a delay line joins them. Most rows count
-round trips, which depend little on the machine. docs/benchmarks.md describes the method.
-A whole run takes about 12 minutes after the builds; other programs should not run meanwhile.
+round trips, which depend little on the machine. docs/benchmarks.md and
+benches/zones/README.md describe the method. A whole run takes about 12 minutes after the builds;
+other programs should not run meanwhile.
 
 groups of rows:
   locks     a free lock, and the hand-over of one hot lock and of eight, in round trips
@@ -122,7 +123,12 @@ def parse_arguments() -> argparse.Namespace:
         help="warm-up of ZooKeeper before each group (default: %(default)s)",
     )
     add("--allow-busy", action="store_true", help="on a busy machine, only mark the table as rough")
-    add("--write-docs", action="store_true", help="replace the table in docs/benchmarks.md")
+    add(
+        "--write-docs",
+        action="store_true",
+        help="write the main rows, and all that fencepost loses, to docs/benchmarks.md, and the "
+        "others to benches/zones/README.md",
+    )
     arguments = parser.parse_args()
     arguments.systems = arguments.systems.split(",")
     all_groups = list(GROUPS)
@@ -130,7 +136,7 @@ def parse_arguments() -> argparse.Namespace:
         for name in set(chosen) - set(known):
             parser.error(f"{name!r} is not one of {', '.join(known)}")
     if arguments.write_docs and (arguments.groups or set(arguments.systems) != set(SYSTEMS)):
-        parser.error("--write-docs replaces the whole table: leave out the groups and --systems")
+        parser.error("--write-docs replaces both tables: leave out the groups and --systems")
     arguments.groups = arguments.groups or all_groups
     return arguments
 
@@ -195,6 +201,8 @@ def main() -> None:
         sys.exit("\n  ".join(["INVALID RUN:", *problems]))
     if arguments.write_docs:
         report.write_docs()
+        advice = 'Check that "Where fencepost loses" in docs/benchmarks.md covers these rows:'
+        print(advice, *report.lost_rows(), sep="\n  ")
 
 
 if __name__ == "__main__":
