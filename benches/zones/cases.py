@@ -1,11 +1,14 @@
 """The groups of rows. Each has a function that measures one system."""
 
 import signal
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from statistics import median
+from typing import NamedTuple, TypeVar
 
 import load
 import machine
@@ -25,6 +28,10 @@ FAR_MS, FARTHEST_MS = 30, 70
 SETTLE_SECONDS = 2
 # Other programs may use this many cores during a case.
 MOST_OTHER_CORES = 0.25
+# How often a case may run while they use more. So one short burst does not spoil a whole run.
+MOST_ATTEMPTS = 5
+
+T = TypeVar("T")
 
 
 @dataclass
@@ -36,6 +43,7 @@ class Run:
     round_trip_ms: float
     rounds: int
     warm_up_seconds: int
+    allow_busy: bool
 
     def lay_out(self, near_ms: float, far_ms: float | None) -> float:
         """Sets and checks the round trips. Returns the measured one between the near zones."""
@@ -58,16 +66,25 @@ class Run:
             self.report.disturbances.append(message)
         return measured
 
-    @contextmanager
-    def watching_machine(self, what: str) -> Iterator[None]:
-        others = machine.OtherPrograms()
-        yield
-        cores = others.cores()
+    def undisturbed(self, what: str, measure: Callable[[], T]) -> T:
+        """Measures a case, and repeats that while other programs use the machine.
+
+        Only their CPU time decides which attempt counts, and never the result.
+        """
+        # After one disturbance the run is invalid, so further attempts would only waste time.
+        attempts = 1 if self.allow_busy or self.report.disturbances else MOST_ATTEMPTS
+        for _ in range(attempts):
+            others = machine.OtherPrograms()
+            result = measure()
+            if (cores := others.cores()) <= MOST_OTHER_CORES:
+                break
+            print(f"  {what}: other programs used {cores:.2f} cores", file=sys.stderr)
         self.report.other_cores = max(self.report.other_cores, cores)
         if cores > MOST_OTHER_CORES:
             self.report.disturbances.append(
                 f"{what}: other programs used {cores:.2f} cores; the limit is {MOST_OTHER_CORES}"
             )
+        return result
 
     def warm_up(self, cluster: Cluster, zone: int, slots: int, sides: tuple[str, ...] = ()) -> None:
         """Lets the JVMs compile their code. Where the network dominates, a short time suffices."""
@@ -120,8 +137,9 @@ def reading(run: Run, cluster: Cluster) -> None:
     eight = replace(one, duration_ms=200 * unit, callers=8)
     for callers, case in {"one caller": one, "eight callers": eight}.items():
         row = f"a read of a lock's state with {callers}, in round trips"
-        with steady_leader(cluster) as zone, run.watching_machine(f"{row}; {cluster.name}"):
-            times = reads.run(cluster, zone, case, run.round_trip_ms)
+        with steady_leader(cluster) as zone:
+            measure = partial(reads.run, cluster, zone, case, run.round_trip_ms)
+            times = run.undisturbed(f"{row}; {cluster.name}", measure)
         run.report.add(row, cluster.name, with_quartiles([each / unit for each in times]))
 
 
@@ -205,8 +223,8 @@ def _with_each_ttl(
     if isinstance(cluster, Fencepost):
         columns[SHORT_TTL_COLUMN] = replace(usual, ttl_ms=SHORT_TTL_MS)
     for column, case in columns.items():
-        with steady_leader(cluster) as zone, run.watching_machine(f"{row}; {column}"):
-            history = load.run(cluster, zone, case)
+        with steady_leader(cluster) as zone:
+            history = run.undisturbed(f"{row}; {column}", partial(load.run, cluster, zone, case))
         yield column, history
 
 
@@ -236,8 +254,9 @@ def jobs(run: Run, cluster: Cluster) -> None:
     follower = next(zone for zone in NEAR_ZONES if zone != leader)
     for place, zone in {"the leader": leader, "a follower": follower}.items():
         row = f"32 workers with 32 slots beside {place}, jobs a second (at most {limit:.0f})"
-        with steady_leader(cluster), run.watching_machine(f"jobs, {cluster.name}"):
-            history = load.run(cluster, zone, workers)
+        with steady_leader(cluster):
+            measure = partial(load.run, cluster, zone, workers)
+            history = run.undisturbed(f"jobs, {cluster.name}", measure)
         cell = f"**{number(history.jobs_per_second())}**"
         run.report.add(row, cluster.name, cell, higher_is_better=True)
 
@@ -247,22 +266,32 @@ def restarts(run: Run, cluster: Cluster) -> None:
     run.lay_out(NEAR_MS, FAR_MS)
     before, cells = [], {}
     for name, how in {"`kill -9`": signal.SIGKILL, "SIGTERM": signal.SIGTERM}.items():
-        after, far_leaders = [], 0
-        with run.watching_machine(f"restarts, {cluster.name}"):
-            for _ in range(run.rounds):
-                # The winner depends on how the last leader was chosen, so all rounds start alike.
-                cluster.make_leader(NEAR_ZONES[0])
-                time.sleep(SETTLE_SECONDS)
-                before.append(_near_acquire_ms(cluster))
-                _restart_leader(cluster, how)
-                after.append(_near_acquire_ms(cluster))
-                far_leaders += cluster.leader().zone == FAR_ZONE
+        measure = partial(_restart_round, cluster, how)
+        rounds = [run.undisturbed(f"restarts, {cluster.name}", measure) for _ in range(run.rounds)]
+        before += [it.before_ms for it in rounds]
+        after = [it.after_ms for it in rounds]
+        far_leaders = sum(it.far_node_leads for it in rounds)
         restart = f"after the leader's restart by {name}"
         cells[f"an acquire with one far node, {restart}, ms"] = with_range(after)
         cells[f"how often the far node led {restart}"] = f"{far_leaders} of {run.rounds}"
     run.report.add("an acquire with one far node, ms", cluster.name, with_range(before))
     for row, cell in cells.items():
         run.report.add(row, cluster.name, cell)
+
+
+class _Restart(NamedTuple):
+    before_ms: float
+    after_ms: float
+    far_node_leads: bool
+
+
+def _restart_round(cluster: CommandLineCluster, how: signal.Signals) -> _Restart:
+    # The winner depends on how the last leader was chosen, so all rounds start alike.
+    cluster.make_leader(NEAR_ZONES[0])
+    time.sleep(SETTLE_SECONDS)
+    before_ms = _near_acquire_ms(cluster)
+    _restart_leader(cluster, how)
+    return _Restart(before_ms, _near_acquire_ms(cluster), cluster.leader().zone == FAR_ZONE)
 
 
 def _restart_leader(cluster: Cluster, how: signal.Signals) -> None:
@@ -297,11 +326,20 @@ def commands(run: Run, cluster: Cluster) -> None:
     }
     for layout, far_ms in layouts.items():
         run.lay_out(NEAR_MS, far_ms)
-        with steady_leader(cluster) as zone, run.watching_machine(f"commands, {cluster.name}"):
-            for variant, command in variants.items():
-                times = [_command_ms(cluster, zone, command) for _ in range(2 * run.rounds + 1)]
+        with steady_leader(cluster) as zone:
+            measure = partial(_command_times, cluster, zone, variants, 2 * run.rounds + 1)
+            for variant, times in run.undisturbed(f"commands, {cluster.name}", measure).items():
                 row = f"a command while {layout}{variant}, ms"
                 run.report.add(row, cluster.name, with_quartiles(times))
+
+
+def _command_times(
+    cluster: Cluster, zone: int, variants: dict[str, list[str]], count: int
+) -> dict[str, list[float]]:
+    return {
+        variant: [_command_ms(cluster, zone, command) for _ in range(count)]
+        for variant, command in variants.items()
+    }
 
 
 def _command_ms(cluster: Cluster, zone: int, command: list[str]) -> float:

@@ -40,8 +40,8 @@ FENCEPOST_BINARY names an optimized `fencepost`, which saves its build. The clie
 always those of this checkout.
 
 The run exits with 1 if a resource had too many holders, a read was wrong, a leader changed during
-a case, a round trip was not as configured, or other programs used the machine. It still prints the
-other figures.
+a case, a round trip was not as configured, or other programs used the machine during five
+attempts at a case. It still prints the other figures.
 
 examples:
   benches/zones/run --write-docs
@@ -173,7 +173,14 @@ def measure(arguments: argparse.Namespace) -> Report:
             programs.fencepost()  # it creates the certificates
     report = Report()
     with closing(Network()) as network:
-        run = cases.Run(network, report, arguments.round_trip, arguments.rounds, arguments.warm_up)
+        run = cases.Run(
+            network,
+            report,
+            arguments.round_trip,
+            arguments.rounds,
+            arguments.warm_up,
+            arguments.allow_busy,
+        )
         for name, group, system in plan:
             what = f"{name}, {system.name}"
             with recording_failure(report, what), system(network, tls=group.tls) as cluster:
