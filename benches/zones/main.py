@@ -208,7 +208,7 @@ def main() -> None:
         sys.exit("\n  ".join(["INVALID RUN:", *problems]))
     if arguments.write_docs:
         report.write_docs()
-        advice = 'Check that "Where fencepost loses" in docs/benchmarks.md covers these rows:'
+        advice = "fencepost loses these rows. Check that docs/benchmarks.md#across-zones says so:"
         print(advice, *report.lost_rows(), sep="\n  ")
 
 
