@@ -4,6 +4,13 @@
 //! lets a stale holder overwrite its successor. With these triggers the table itself refuses such a
 //! statement from any client, and rolls it back.
 //!
+//! The *mark* of a resource is the highest token that has been accepted for it. There are two places for it:
+//!
+//! - With [`Enforcement`], each row has its mark in a *token column*, and each write sets that column.
+//! - With [`RequiredFenceScript`], in PostgreSQL and MySQL, the marks are in a separate table. A write must then be part of a
+//!   *fenced transaction*: one that has first presented its token to the mark of the row's resource. With
+//!   [`IdleTimeoutScript`], PostgreSQL ends the fenced transaction of a frozen holder.
+//!
 //! This module only generates text: commented statements to review and apply, and the statements that undo
 //! them. It opens no connection. Undoing keeps every mark unless you ask to drop them
 //! ([`Enforcement::undo_and_drop`]), since a script cannot know whether the column or the table existed
@@ -19,7 +26,7 @@
 //! # Ok::<(), fencepost_guards::enforcement::EnforcementError>(())
 //! ```
 //!
-//! Rules and limits:
+//! The rules and limits of a token column:
 //!
 //! - An UPDATE must present a token that is not lower than the row's mark (with
 //!   [`EqualTokens::Once`](fencepost_core::guard::EqualTokens::Once): a higher one). The triggers check every
@@ -33,9 +40,6 @@
 //! - Anyone who may change the schema can disable a trigger, and some operations fire none (`TRUNCATE` and
 //!   cascading foreign keys in MySQL and MariaDB). Each script lists those of its database.
 //!
-//! In PostgreSQL and MySQL, [`RequiredFenceScript`] protects a table without a token column: it requires a fenced
-//! transaction for each write. With [`IdleTimeoutScript`], PostgreSQL ends the fenced transaction of a frozen holder.
-//!
 //! A refusal is a database error with a text and a code that [`TriggerRefusal`] parses.
 //!
 //! # Reading the SQL
@@ -44,20 +48,17 @@
 //! routine guarantees, and why. Rust chooses the files and fills in quoted values, by the two rules of `sql_file.rs`.
 //! `tests/cli/recorded_sql` has whole scripts as they are printed.
 //!
-//! The *mark* of a resource is the highest token that has been admitted for it. It is stored either in a table of marks,
-//! for a required fence, or in the token column of the row itself.
-//!
 //! With a required fence, a write meets these files, in this order:
 //!
 //! | step | in `postgres/fence/` | in `mysql/fence/` |
 //! |---|---|---|
-//! | The transaction presents its token, which raises and locks the mark. The libraries send the same statements. | `marks/fence.sql` | `marks/fence.sql` |
-//! | If there is an idle timeout, it starts. | `idle/limit_idle_time.sql` | |
+//! | The transaction is about to lock a mark. If there is an idle timeout, it applies from here on. | `idle/limit_idle_time.sql` | |
+//! | Its token raises and locks the mark. The libraries do the same with their own statements. | `marks/fence.sql` | `marks/fence.sql` |
 //! | A trigger on the marks records the admission in a *note*, which counts only in this transaction. | `marks/note.sql` | `marks/note.sql` |
 //! | The write fires a trigger on the data, | `row_check/row_check.sql` | `table/trigger.sql`, `table/move_trigger.sql` |
 //! | which looks for the note of the row's resource, | `row_check/find_note.sql` or `row_check/find_row_notes.sql` | `table/check_row.sql` |
 //! | and otherwise refuses the write. | `row_check/refuse.sql` | `table/check_row.sql` |
-//! | Meanwhile, no statement can remove the mark. | `marks/protect.sql` | `marks/keep.sql` |
+//! | Meanwhile, no DELETE can remove the mark. | `marks/protect.sql` | `marks/keep.sql` |
 //!
 //! With a token column, a write meets these:
 //!
@@ -69,8 +70,9 @@
 //! | DELETE with [`Deletes::KeepMark`] | `keep.sql` | `keep.sql` | `keep.sql` |
 //! | INSERT with [`Deletes::KeepMark`] | `insert.sql`, `keep.sql` | `insert.sql`, `judge.sql` | `insert.sql`, `judge.sql` |
 //!
-//! A fenced login checks no single write: `postgres/fence/login/routines.sql` locks earlier holders out before a job starts.
-//! The other files are blocks that these name, the functions for bypasses and for the status, and the steps of the scripts.
+//! A *fenced login* checks no single write. It is a database role that `postgres/fence/login/routines.sql` takes away from
+//! earlier holders before a job starts. The other files are blocks that these name, the functions for bypasses and for
+//! the status, and the steps of the scripts.
 
 mod error;
 mod idle_timeout;

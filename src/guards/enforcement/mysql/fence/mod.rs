@@ -1,16 +1,20 @@
 //! Required fences in MySQL: a table accepts a write only if the transaction has raised the mark of the row's resource.
 //!
 //! A trigger on the [`marks`] records each raised mark in a table, together with the name of its transaction. We call this
-//! record a *note*. The triggers on a [`table`] with data then look for the note of each row's resource and of their own
-//! transaction. **The invariant: a transaction has a note only while it locks that mark, which has its token.** A newer
-//! holder must raise the same mark first, so it waits until that transaction has ended.
+//! record a *note*. The triggers on a [`table`] with data then look for a note with each row's resource and the name of their
+//! own transaction. PostgreSQL has the same design, but keeps its notes in settings.
 //!
-//! For example, a holder presents token 33, writes and commits. If the same connection then writes again without a fence,
-//! the note is still there, but it names the earlier transaction, so the write fails. `marks/note.sql` shows why a note
-//! neither outlives the lock nor arises by accident. PostgreSQL has the same design, but keeps its notes in settings.
+//! **The invariant: if a note names the running transaction, the mark has accepted that transaction's token, and the
+//! transaction still locks the mark.** `marks/note.sql` shows why a note neither counts after its transaction nor arises by
+//! accident. For example, a holder presents token 33, writes and commits. If the same connection then writes without a fence,
+//! the row of the note is still there, but it names the earlier transaction, so the write fails.
 //!
-//! Each statement commits by itself. So [`checks`] come first, and after every later step, valid writes pass and a
-//! protected table is still protected. The triggers call no routine, because a dump omits routines by default.
+//! A holder that pauses after its fence can still write and commit, even after its lease has expired. That is safe, because
+//! the next holder waits for the mark's lock, and so comes after it. The session's `wait_timeout` ends an idle holder, and a
+//! waiter gives up after `innodb_lock_wait_timeout`.
+//!
+//! In the scripts, each statement commits by itself. So [`checks`] come first, and after every later step, valid writes pass
+//! and a protected table is still protected. The triggers call no routine, because a dump omits routines by default.
 
 mod checks;
 mod marks;
@@ -83,7 +87,7 @@ struct Trigger {
 }
 
 impl Trigger {
-    /// `create` makes the statement that creates the trigger. Its argument is the text between CREATE TRIGGER and the time.
+    /// `create` returns the statement that creates the trigger. Its argument fills `{trigger}`, and may begin with IF NOT EXISTS.
     fn replace(&self, script: &mut Script, why: &str, create: impl Fn(&str) -> String) {
         let Self { name, spare } = self;
         script.add_step(why, create(&format!("IF NOT EXISTS {spare}")));

@@ -1,18 +1,24 @@
 //! Required fences in PostgreSQL: a table accepts a write only if the transaction has raised the mark of the row's resource.
 //!
-//! A trigger on the marks records each raised mark in a transaction-local setting. We call this record a *note*. A trigger
-//! on the data then looks for the note of each row's resource. **The invariant: a transaction has a note only while it
-//! locks that mark, which has its token.** A newer holder must raise the same mark first, so it waits until that transaction
-//! has ended. `marks/note.sql` shows why a note neither outlives the lock nor arises by accident.
+//! To *raise* a mark is to set it to a token that is not lower, so a holder can raise it again with the same token. A trigger
+//! on the marks records each raised mark in a transaction-local setting. We call this record a *note*. A trigger on the data
+//! then looks for the note of each row's resource.
+//!
+//! **The invariant: if a transaction has a note, the mark has accepted that transaction's token, and the transaction still
+//! locks the mark.** `marks/note.sql` shows why a note neither outlives the lock nor arises by accident.
 //!
 //! For example, `accounts` requires the resource `accounts/{id}`, and the mark of `accounts/1` is 34:
 //!
 //! | before `UPDATE accounts ... WHERE id = 1`, the transaction | mark | note | the UPDATE |
 //! |---|---|---|---|
 //! | presents token 34 or higher | raised and locked | yes | passes |
-//! | presents token 33, and ignores the refusal | unchanged | no | fails |
-//! | presents token 34, and rolls back to an earlier savepoint | unchanged | no longer | fails |
+//! | presents token 33, and ignores the refusal | unchanged, but locked | no | fails |
+//! | sets a savepoint, presents token 34, and rolls back to the savepoint | unchanged | undone | fails |
 //! | fences `accounts/2`, or nothing | unchanged | no | fails |
+//! | presents token 34, and pauses until its lease has expired | raised and locked | yes | passes |
+//!
+//! The last row is safe, because the next holder must raise the same mark. It waits for the lock, so all its reads and writes
+//! come after the paused transaction has ended. From then on, token 34 is stale. [`idle`] limits that wait.
 //!
 //! Clients need to know nothing of notes: they send the same upsert as without a requirement.
 //!
@@ -30,12 +36,13 @@
 //! | [`migration`] | the statement around all this, and the creation of functions |
 //! | [`inert`] | literals that migration tools leave alone |
 //!
-//! Two functions run for each write, and PostgreSQL prepares their expressions again in each transaction. So a valid
-//! write takes a short path through them, which names `pg_catalog` everywhere and has no operators, instead of
-//! setting the search path. This halves their cost. All other code sets the search path first.
+//! `marks/note.sql` runs for each fence and `row_check/row_check.sql` for each written row, and PostgreSQL prepares their
+//! expressions again in each transaction. So a valid write takes a short path through them, which names `pg_catalog` for each
+//! function, type and operator, instead of setting the search path. This halves their cost. `idle/limit_idle_time.sql` does
+//! the same. All other code sets the search path first.
 //!
-//! No object has the name of one for token columns, so the scripts that undo those leave these in place. No
-//! function runs with its owner's rights. Any session can forge a note: this guards against mistakes.
+//! The triggers and functions for token columns have other names, so the scripts that undo those leave these in place. No
+//! function of a required fence runs with its owner's rights. Any session can forge a note: this guards against mistakes.
 
 mod checks;
 pub(in crate::enforcement) mod idle;

@@ -1,9 +1,11 @@
 -- Lets this transaction, and no later one, write without a fence. It makes a note as note.sql does, whose key is the byte
 -- 0xff and the connection's id. That is not UTF-8, so no resource has this key.
 --
--- With autocommit = 0, only the first write begins the transaction. So the procedure writes the note once before it can
--- name the transaction, and once after. A rollback does not undo @fencepost_unfenced, so that variable allows nothing. It
--- only tells ../table/check_row.sql when to look for this note.
+-- With autocommit = 0, a transaction begins only with its first access to a table, and has no name until then. So the first
+-- INSERT, which writes an empty name, only makes sure that the transaction has begun. The second one makes the note.
+--
+-- A rollback does not undo @fencepost_unfenced, so that variable allows nothing. It only tells ../table/check_row.sql when
+-- to look for this note.
 
 CREATE PROCEDURE IF NOT EXISTS {procedure}()
 BEGIN

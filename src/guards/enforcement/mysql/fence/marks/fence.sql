@@ -1,10 +1,13 @@
--- If this procedure returns, the mark of the resource equals the token, and no other holder can be admitted until this
--- transaction ends. The transaction's snapshot also has all that earlier holders have committed under this mark.
+-- If this procedure returns, the mark of the resource equals the token, and the transaction's snapshot has all that earlier
+-- holders have committed under this mark. No other holder can be admitted until this transaction ends, or undoes the call
+-- by a rollback to a savepoint. The issuer is the cluster that has granted the token.
 --
--- It runs the three statements that the client libraries send themselves:
+-- It takes the same three steps as the client libraries:
 --
--- 1. The INSERT locks the mark, and creates it if it is missing. It waits for the transaction that has the mark.
--- 2. The SELECT reads `admissions`, the version number of the mark, from the snapshot.
+-- 1. The INSERT locks the mark, and creates it if it is missing. It waits for the transaction that has the mark. It must
+--    leave an existing row unchanged, because a transaction sees its own changes instead of its snapshot.
+-- 2. The SELECT reads `admissions`, the version number of the mark, from the snapshot. If the transaction has not read
+--    anything yet, it takes its snapshot here, after the wait.
 -- 3. The UPDATE works on the newest row. It raises the mark only if the token passes and the version is still the same.
 --    Incrementing `admissions` makes note.sql write the note.
 --

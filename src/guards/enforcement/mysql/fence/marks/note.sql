@@ -1,32 +1,32 @@
--- Guarantees that a mark never falls and keeps its resource and issuer, and that a transaction has a *note* for a resource
--- only while it holds the row lock on that resource's mark.
+-- Guarantees that a mark never falls and keeps its resource and issuer, and that a *note* names a running transaction only
+-- if that transaction has raised the resource's mark, and still holds its row lock.
 --
 -- A note is a row of the table fencepost_notes: the resource, and the name of the transaction that has raised its mark.
 -- ../table/check_row.sql looks for the row that has its resource and its own transaction's name. That name is a UUID of
 -- the session, and the number that performance_schema has given the transaction within the session's thread. Numbers alone
--- would repeat after a restart, and on a promoted replica.
+-- would repeat after a restart, and on a promoted replica. A statement in autocommit mode is a transaction, too.
 --
--- No note outlives its lock:
+-- No note counts without its lock:
 --
 -- - A rollback undoes the note together with the mark, also to a savepoint. A user variable would survive that.
 -- - After a commit, the row stays, but no later transaction has its name. The next one of this session has a higher
---   number, and every other session has another UUID. A pool that resets the session only causes a new UUID.
+--   number, and every other session has another UUID. A pool that resets the session only causes a new UUID. This assumes
+--   that no proxy copies @fencepost_session to another connection, whose numbers could be the same.
 --
 -- No note arises by accident:
 --
 -- - The first statement of fence.sql and of the clients fires this trigger too, even with a stale token. But only their
---   last statement increments `admissions`, and only if it has accepted the token. Nothing else makes a note.
--- - If the server records no transaction, fencepost_transaction is NULL. The note then gets an empty name, and a search
---   for NULL finds nothing.
+--   last statement increments `admissions`, and only if it has accepted the token. Nothing else notes a resource.
+-- - If the server records no transaction, MAX gives NULL, and so does CONCAT. The note then gets an empty name, and a
+--   search for NULL finds nothing.
 --
 -- Deliberate SQL can make a note: an account that may fence can also increment `admissions` by hand.
 --
 -- A resource has one row, but no other transaction can overwrite it meanwhile: it would first have to lock the mark.
--- {trigger} is the trigger's name, after IF NOT EXISTS for the spare copy of ../mod.rs.
 --
 -- NEVER CHANGE THE COLUMNS OF A NOTE OR THE NAME OF A TRANSACTION. The triggers of tables from earlier releases still read
 -- the notes. Each routine repeats the statements that name the transaction, because a dump omits routines by default, so
--- a trigger must not call one.
+-- a trigger must not call one. They also share three declarations, even if they do not need them all.
 
 CREATE TRIGGER {trigger} AFTER UPDATE ON {marks} FOR EACH ROW
 BEGIN

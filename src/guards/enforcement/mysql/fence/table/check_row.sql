@@ -1,15 +1,19 @@
 -- The statements of all four triggers on a table that requires a fence, for the old or the new row. Guarantees that a row
 -- changes only in a transaction that has a note for the row's resource. ../marks/note.sql shows that such a transaction
 -- still locks the mark, so no newer holder has been admitted. The only other way past the last SIGNAL is the note of
--- ../marks/allow_unfenced.sql. The error makes InnoDB roll back the statement.
+-- ../marks/allow_unfenced.sql. The error makes InnoDB roll back the statement; trigger.sql has the one exception.
 --
--- A transaction always sees its own notes, at every isolation level. With binlog_format = MIXED or SERIALIZABLE, the search
--- for a missing note locks a gap, in which other sessions make theirs. So a valid write must not search for the note of
--- allow_unfenced.sql, and @fencepost_unfenced says whether there can be one. Without LIMIT, sql_select_limit would apply.
+-- A transaction always sees its own notes, at every isolation level, so the searches need no lock.
 --
--- {resource} is an expression such as CONCAT('accounts/', OLD.id). It is NULL if a column is, and NULL has no note. It is
--- cut to {resource_chars} characters, which is still too long to have a mark. A message has at most 128 characters, and
--- error 1054 is an unknown column.
+-- With binlog_format = MIXED or SERIALIZABLE, they take locks anyway, and the search for a missing note locks a gap, in
+-- which other sessions make theirs. So a valid write must never search for a missing note. That is why the first search
+-- runs only if @fencepost_unfenced says that this transaction has called allow_unfenced.sql.
+--
+-- - {resource} is an expression such as CONCAT('accounts/', OLD.id). It is NULL if a column is, and NULL has no note.
+-- - A longer resource is cut to {resource_chars} characters. That is one more than a lock's name can have, so the cut text
+--   cannot match the note of another resource.
+-- - Each SELECT has a LIMIT, because the session's sql_select_limit would otherwise apply.
+-- - Error 1054 is an unknown column. A message may have at most 128 characters.
 
 DECLARE fencepost_thread BIGINT UNSIGNED DEFAULT PS_CURRENT_THREAD_ID();
 DECLARE fencepost_transaction VARBINARY(100);

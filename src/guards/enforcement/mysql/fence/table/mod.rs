@@ -91,7 +91,8 @@ pub(super) fn trigger_names(table: &Table) -> String {
     names.join(", ")
 }
 
-/// The ends of the names of a trigger and its copy. With an underscore, they could be those of another table.
+/// The ends of the names of a trigger and its copy. They have no underscore, because `fencepost_a_fenced_update` could
+/// belong to the table `a` or to the table `a_fenced`.
 fn parts(check: &str) -> [String; 2] {
     ["", "2"].map(|copy| format!("fenced{check}{copy}"))
 }

@@ -1,8 +1,8 @@
 -- A step of a migration. Guarantees that all triggers on the marks are enabled afterwards, or stops. A role that does not
 -- own the marks relies on what their owner has applied.
 --
--- The domain stops tools such as alembic_utils from dropping all our functions. It depends on one that the undo of 0.1.3
--- does not drop, so that undo still works.
+-- Tools such as alembic_utils drop all functions that they do not know. The domain depends on fencepost_required_fences(),
+-- which makes such a migration fail. The undo script of version 0.1.3 does not drop this function, so it still works.
 --
 -- Blocks: the functions of note.sql and protect.sql, their triggers, and create_shared_function.sql for each function
 -- that programs call.

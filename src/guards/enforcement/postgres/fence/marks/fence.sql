@@ -1,9 +1,12 @@
--- The function fencepost_fence(resource, issuer, token). If it returns, the mark of the resource equals the token, and
--- no other holder can be admitted until this transaction ends. The client libraries send the same upsert themselves.
+-- The function fencepost_fence(resource, issuer, token), where the issuer is the cluster that has granted the token. If it
+-- returns, the mark of the resource equals the token. No other holder can then be admitted until this transaction ends, or
+-- undoes the call by a rollback to a savepoint. The client libraries send such an upsert themselves.
 --
 -- The upsert compares, raises and locks the mark in one atomic step. If another transaction has the row, it waits. At
 -- READ COMMITTED, it then compares with the newest version. At the higher levels, it fails if that version is newer than
--- the snapshot. It also locks a mark that it does not change, so the query reads the very mark that has refused.
+-- the snapshot. An equal token writes the row too, and so fires note.sql.
+--
+-- The upsert also locks a mark that refuses the token. So that mark cannot change before the query reads it for the error.
 --
 -- The names are checked because a first mark with an empty issuer, or a line break after it, would refuse all valid
 -- tokens from then on. The issuer `memory` is that of the clients' test doubles.

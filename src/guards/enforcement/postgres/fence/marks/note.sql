@@ -10,8 +10,8 @@
 --
 -- No note outlives its lock:
 --
--- - PostgreSQL resets a local setting when the transaction ends, and at a rollback to an earlier savepoint. These are
---   exactly the moments at which it releases the row lock.
+-- - PostgreSQL releases the row lock only when the transaction ends, or rolls back to a savepoint from before the fence.
+--   In both cases, it also resets a local setting.
 -- - If a pool or a program copies the setting into a later transaction, the copy has the wrong id. These ids have 64
 --   bits, and do not wrap around.
 --
@@ -25,10 +25,16 @@
 --
 -- Deliberate SQL can make a note: any session can call set_config, or set a mark to its current token.
 --
+-- The first branch is not taken for an INSERT, whose OLD.token is NULL, and the second not for a setting that is still
+-- missing or empty. The second branch skips the note in two cases:
+--
+-- - The transaction may write without a fence (allow_unfenced.sql), and the setting already has 16 KiB of notes. Each note
+--   copies the setting, so a bulk insert of marks would otherwise take quadratic time.
+-- - The setting already has this note.
+--
 -- The notes are spread over 64 settings, by a hash of the resource. With one setting, each mark would copy all earlier
 -- notes. With one for each resource, a session would grow forever, because it never forgets the name of a setting.
--- After allow_unfenced.sql, a setting that has more than 16 KiB gets no more notes, so that the time to load marks stays
--- linear. The collation "C" is that of the names, with which the marks' own collation could conflict.
+-- TG_TABLE_NAME has the collation "C", so the resource gets it too; two different collations would be an error.
 --
 -- NEVER CHANGE THE TEXT OF A NOTE OR THE NAME OF ITS SETTING. A migration replaces this function, but the functions of
 -- other tables, from earlier releases, still read the notes.

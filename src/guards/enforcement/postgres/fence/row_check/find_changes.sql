@@ -5,7 +5,8 @@
 -- - A generated column changes only with another one, which may be exempt. So it counts only if it is in the resource.
 -- - An old snapshot of pg_attribute would miss a migration. So the columns come from two functions that ignore
 --   snapshots, and above READ COMMITTED the query tries all 1600 numbers that a column can have.
--- - PostgreSQL 13 notices a missing column only if the privilege is not granted on the table, and this one cannot be.
+-- - has_column_privilege returns NULL for a missing column. PostgreSQL 13 does so only if the privilege is not granted on
+--   the whole table, so the query asks for one that PUBLIC can never have.
 -- - chr(36) is a dollar sign, which a driver could take for a parameter.
 
 IF TG_OP = 'UPDATE' THEN

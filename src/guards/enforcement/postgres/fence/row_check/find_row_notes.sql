@@ -7,7 +7,7 @@
 --
 -- {old_resource} and {new_resource} are expressions such as 'accounts/' || OLD."id"::text. They are NULL if a column is,
 -- or if there is no such row, as for TRUNCATE. NULL has no note, so such a write is not accepted here.
--- {query} is a literal that selects the same two expressions.
+-- {query} is a literal that selects the same two expressions. EXECUTE plans it anew, with the columns' present types.
 
 BEGIN
   resource := {old_resource};

@@ -3,8 +3,9 @@
 --
 -- Guarantees that a row changes only in a transaction that has a note for the row's resource. ../marks/note.sql shows
 -- that such a transaction still locks the mark, so no newer holder has been admitted. The only other ways to RETURN
--- without an error are the exemptions of the script, fencepost_allow_unfenced(), and --observe. After the write, an
--- error still undoes it, because it aborts the statement.
+-- without an error are the exemptions of the script, fencepost_allow_unfenced(), --observe, and the TRUNCATE of a table
+-- that is no partition any more. An error after the write still undoes it, because it aborts the statement.
+-- RETURN NEW accepts the write; except before an UPDATE, PostgreSQL ignores the value.
 --
 -- A valid write returns from {accept_if_fenced}. Up to there, the function has its caller's search path, so it names
 -- pg_catalog everywhere and uses no bare operator. Setting the path for each write would double the function's cost.

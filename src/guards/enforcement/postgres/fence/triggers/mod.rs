@@ -1,6 +1,7 @@
 //! The triggers that a migration creates, and that [`super::status`] looks for.
 //!
 //! Databases store these names, and the SQL files search the catalogue for them. So a changed definition needs a new name.
+//! Triggers fire in alphabetical order, so `zz_` puts them after the table's own.
 
 use crate::enforcement::{
     name::Table,
