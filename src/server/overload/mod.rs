@@ -21,8 +21,8 @@
 //! | the node is | if | then |
 //! |---|---|---|
 //! | *delayed* | the pending tick is late already, or two ticks were late within a second | it reads from its clients in rotation (`port::backpressure`), which costs little |
-//! | *overloaded* | the delays of those ticks add up to 250 ms within the second | it also runs and forwards fewer calls (`api::admission::fair_queue`), which costs throughput |
-//! | *short of CPU time* | it was overloaded in four of the last ten seconds | its log and its status warn |
+//! | *overloaded* | the delays of those ticks add up to 250 ms within the second | it also runs and forwards fewer calls (`api::admission::fair_queue`), and stops reading a caller's connection on which many calls wait, which costs throughput |
+//! | *short of CPU time* | it was overloaded at four of the last ten samples, which it takes once a second | its log and its status warn |
 //!
 //! For example, a busy node with a quota of 40 ms in each 100 ms has one tick in each period that is about 50 ms late. It is
 //! delayed after two periods, and overloaded after five or six. A noisy neighbour that delays two ticks a second by 55 ms
@@ -31,15 +31,21 @@
 //! # Invariants
 //!
 //! - **An overloaded node is also delayed**, so the cheap remedy always applies before or with the costly one.
-//! - **One late tick never makes a node overloaded**, however late it is. A healthy machine also stalls now and then.
+//! - **One late tick never makes a node overloaded**, however late it is. That also happens on a healthy machine.
 //! - **Both states end by themselves, a second after the last late tick that confirmed them.** If they ended with the first
-//!   punctual tick, the remedy would switch itself off as soon as it worked.
+//!   punctual tick, the remedy would switch itself off as soon as it worked. A single late tick confirms nothing: the node is
+//!   delayed only until that tick runs.
 //!
 //! The states only delay or refuse calls that have not started. So a wrong verdict costs throughput or latency, but
 //! cannot give a lock to two holders.
 //!
-//! A suspended process, as after `SIGSTOP`, has late ticks too, but more CPU time would not help it. [`suspensions`] tells the
-//! two apart, so that the warnings name the right cause.
+//! # Pauses and suspensions
+//!
+//! A *pause* is a time of over 500 ms between two ticks, and the node logs each one. Its cause is either a lack of CPU time
+//! or a *suspension*, in which no thread of the process runs, as after `SIGSTOP`. More CPU time would not help a suspended
+//! process, so [`suspensions`] tells the two apart. That affects only the warnings: it chooses the message for a pause, and
+//! the first sample after a suspension counts as not overloaded. The late ticks count toward *delayed* and *overloaded* in
+//! either case.
 
 mod suspensions;
 mod ticks;
@@ -79,12 +85,16 @@ pub(crate) const CPU_ADVICE: &str = "give it more CPU time, at least a quarter o
 pub(crate) struct OverloadDetector(Arc<Times>);
 
 /// In microseconds. Moments count from `start`.
+///
+/// Relaxed ordering is enough, because no field guards other data. A reader that sees an old value only applies or ends a
+/// remedy a moment later.
 #[derive(Debug)]
 struct Times {
     start: Instant,
     /// When the pending tick becomes late. `u64::MAX` until the timer starts.
     overdue_at: AtomicU64,
-    /// Set whenever `overloaded_until` is, and to the same moment.
+    /// Each write of `overloaded_until` also writes this field, but not the reverse. So this is the same moment or a later
+    /// one.
     delayed_until: AtomicU64,
     overloaded_until: AtomicU64,
     /// The sum of the delays of all ticks, each without [`DELAY_NORMAL`]. It only grows.
@@ -105,7 +115,8 @@ impl OverloadDetector {
         }))
     }
 
-    /// Runs the timer, and takes a sample after each [`PERIOD`]. A pause extends its period, and so counts only once.
+    /// Runs the timer, and takes a sample at the first tick after each [`PERIOD`]. The next period begins only then, so a
+    /// pause of many seconds yields one sample.
     pub(crate) async fn measure(self, pauses: Counter) -> Infallible {
         let suspensions = Suspensions::start();
         let (mut ticks, mut samples) = (LateTicks::default(), OverloadSamples::default());

@@ -1,7 +1,8 @@
 //! Tells a suspended process from one that is short of CPU time.
 //!
 //! Both delay the tasks of a node. But a thread that only reads the clock does not wait behind these tasks, and a CPU limit
-//! stops it for less than a period of 100 ms at a time. It misses its ticks only if no part of the process runs.
+//! usually stops it for less than 100 ms at a time. So if this thread has not run for much longer, the whole process was
+//! suspended.
 
 use std::{
     convert::Infallible,
@@ -14,9 +15,11 @@ use std::{
 
 use crate::clock;
 
+/// How often the thread reads the clock.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A thread that overruns a small CPU limit can stop its process for more than one period.
+/// A longer time between two readings is a suspension. This leaves a margin for a CPU limit: a process that overruns a small
+/// quota is stopped for several of the kernel's periods of 100 ms.
 const SUSPENDED_AFTER: Duration = Duration::from_millis(400);
 
 /// Notices when the whole process has not run. Dropping it ends its thread.

@@ -2,24 +2,26 @@
 
 use std::time::{Duration, Instant};
 
-/// The interval of the timer. The kernel stops a node with a CPU limit for a part of each 100 ms, and a tick must fall into it.
+/// The interval of the timer. The kernel stops a node that has reached its CPU limit for the rest of each 100 ms. The
+/// interval must be well below that, so that a tick becomes due while the node is stopped.
 pub(super) const TICK: Duration = Duration::from_millis(25);
 
-/// A tick is late after a longer delay.
+/// A tick is late if its delay is longer than this.
 pub(super) const DELAY_MAX: Duration = Duration::from_millis(25);
 
 /// How long a late tick counts.
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
 
-/// The node is overloaded if the delays of its late ticks add up to this. A leader at its CPU limit has about twice as much.
+/// The node is overloaded if the delays of its late ticks add up to this within a [`PERIOD`]. For comparison, those of a
+/// leader at its CPU limit add up to about half of the period.
 pub(super) const DELAYS_MIN: Duration = PERIOD.checked_div(4).unwrap();
 
 /// A node is short of CPU time if it was overloaded in this many samples among the last [`SAMPLES`].
 const OVERLOADED_SAMPLES_MIN: u32 = 4;
 const SAMPLES: u32 = 10;
 
-/// When each recent late tick was due, and when it came, the oldest first. Each came less than a [`PERIOD`] before the newest
-/// one was due, or is the newest.
+/// The recent late ticks, the oldest first: when each was due, and when it came. A new late tick removes those that came a
+/// [`PERIOD`] or more before it was due.
 #[derive(Default)]
 pub(super) struct LateTicks(Vec<(Instant, Instant)>);
 
@@ -34,7 +36,7 @@ impl LateTicks {
         // Only the part of a delay counts that lies within the last period.
         let age = |moment| now.saturating_duration_since(moment).min(PERIOD);
         let delays = self.0.iter().map(|&(due, came)| age(due) - age(came));
-        // A single long stall also happens on a healthy machine.
+        // A single long delay also happens on a healthy machine.
         (self.0.len() > 1).then(|| delays.sum())
     }
 }

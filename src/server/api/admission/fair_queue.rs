@@ -7,31 +7,38 @@
 //! So only some of a caller's calls may run at a time, here 128. The other 3,872 wait in the job's queue, where they delay
 //! only each other, and the renewal waits 13 ms. Waiting costs no CPU time, unlike a refusal that the caller repeats at once.
 //!
+//! Unlike fair queuing in a router, this has no scheduler that serves the queues in rotation. It only limits how many calls
+//! of each queue run at once.
+//!
 //! # When a call starts
 //!
 //! Calls count in one of six [`Pool`]s: one for each [`Priority`], both for the calls that this node executes and for those
-//! that it forwards. A call gets its *turn*, and starts, if its caller has no running call in that pool. Otherwise, it needs
-//! both of these conditions:
+//! that it forwards. A pool has a queue for each [caller](CallerKey), and for forwarded calls, one for each caller and term.
+//! A call gets its *turn*, and starts, if its queue has no running call. Otherwise, it needs all three of these conditions:
 //!
-//! 1. **Its caller has fewer running calls than the pool has free places.** This is the *dynamic threshold* by which network
-//!    switches share a buffer. In a pool of 4,096, one busy caller gets 2,048, and two settle at about 1,365 each. So room
-//!    remains for a new caller, although the node does not know how many callers there are.
-//! 2. **Its caller's running calls do not fill the *window***, which is 128 calls by default, and 16 times as many for
+//! 1. **No earlier call waits in its queue.**
+//! 2. **Its caller's running calls use less of the pool's capacity than remains free.** This is the *dynamic threshold* by
+//!    which network switches share a buffer. In a pool of 4,096, one busy caller gets 2,048, and two settle at about 1,365
+//!    each. So room remains for a new caller, although the node does not know how many callers there are.
+//! 3. **Its caller's running calls do not fill the *window***, which is 128 calls by default, and 16 times as many for
 //!    renewals. The window keeps the delay short, but also limits the caller's throughput. So it applies only while the node
 //!    is [overloaded](crate::overload) or *shared*, which means that two callers have used it in the last minute. The first
 //!    call of a second caller may therefore still wait behind half a pool.
 //!
-//! While a follower or its leader is overloaded, the window for forwarded calls is only 16. The leader cannot slow a caller
-//! down by reading less from the follower, because that connection carries the calls of all callers.
+//! While a follower or its leader is overloaded, the window for forwarded calls shrinks to 16, and to 256 for renewals. The
+//! follower must slow the caller down, because the leader cannot: its connection to the follower carries the calls of all
+//! callers, so reading less from it would delay them all.
 //!
 //! # Invariant
 //!
-//! **Each waiting call has a running call ahead of it in the same queue.** A caller's first call always starts, and the end
-//! of a running call starts the next ones of its queue, in their order, and at least one if no other runs. So a queue
-//! advances whenever its own calls end, whatever other callers do. No round-robin scheduler has to visit the queues.
+//! **Each waiting call has a running call ahead of it in the same queue.** A call always starts if its queue is idle. When a
+//! running call ends, the waiting calls of its queue start in order, for as long as the conditions hold. If it was the last
+//! running call, at least one starts. So every queue advances as its own calls end, whatever other callers do. It advances
+//! only then: capacity that another caller frees starts no waiting call.
 //!
-//! The price is that a pool's capacity is no hard limit: first calls and heavy calls can exceed it. The hard limit on calls
-//! is in [`capacity`](super::capacity), which also refuses a call that has waited too long.
+//! The price is that a pool's capacity is no hard limit. The first call of a queue, or a call with a large
+//! [weight](Step::Execute), can exceed it. The hard limit on calls is in [`capacity`](super::capacity), which also refuses a
+//! call that has waited too long.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -48,28 +55,35 @@ use crate::api::base::Priority;
 /// Enough calls for a full batch in the log, and few enough for a busy node to complete them in some tens of milliseconds.
 const WINDOW_MIN: usize = 128;
 
-/// The window grows with `--max-in-flight`, which clusters with slow commits need to raise anyway.
+/// The window grows with `--max-in-flight`, which clusters with slow commits need to raise anyway. This divisor turns its
+/// default of 4,096 into [`WINDOW_MIN`].
 const PROPOSALS_PER_WINDOW: usize = 32;
 
-/// The window for forwarded calls while this node or the leader is overloaded. Each costs several times as much as a call
-/// on a stream.
+/// The window for forwarded calls while this node or the leader is overloaded. Each is a separate gRPC call, which costs
+/// several times as much as an operation on a client's `Pipeline` stream.
 const OVERLOAD_FORWARD_WINDOW: usize = 16;
 
-/// Renewals share log entries, and must keep up even if commits are slow.
+/// Each window is this many times as large for renewals. They share log entries, and must keep up even if commits are slow.
 const RENEWAL_WINDOWS: usize = 16;
 
-/// How long a call keeps its turn if it ends before its proposal does. Otherwise a caller that gives up quickly could fill
-/// the log with proposals.
+/// How long a call still counts as running after it is cancelled or ends with an unknown outcome. Its proposal may still wait
+/// for a commit, so a caller that gives up quickly could otherwise fill the log. The time is fixed, because the queue does
+/// not learn when that proposal ends.
 const UNFINISHED_FOR: Duration = Duration::from_millis(200);
 
-/// How long a node counts as shared after two callers have used it. Most holders renew more often.
+/// How long a node counts as shared after two callers have used it. Most holders renew at shorter intervals, so the window
+/// stays in force between their renewals.
 const SHARED_FOR: Duration = Duration::from_secs(60);
 
-/// The capacities of the pools of forwarded calls, by priority. Together they fit the 4,096 streams of the connection to the
-/// leader.
+/// The capacities of the pools of forwarded calls, by priority. They add up to the 4,096 streams of the connection to the
+/// leader, which only the first calls of further queues can exceed.
 const FORWARDED_MAX: [usize; 3] = [1_024, 1_024, 2_048];
 
-/// A caller of the access file, or without that file, the address of a client. Callers with the same hash share a queue.
+/// Identifies a caller by its name in the access file, which lists the callers and their rights. Without that file, each
+/// client address is a caller. A forwarded call carries no address, so the leader then counts all forwarded calls as one
+/// caller's.
+///
+/// Callers with the same hash share a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::api) struct CallerKey(u64);
 
@@ -90,7 +104,8 @@ impl From<CallerKey> for u64 {
 /// What a call needs its turn for, and whether a node that takes this step is overloaded.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::api) enum Step {
-    /// To be executed by this leader. It counts as `weight` calls, which must be at least 1.
+    /// To be executed by this leader. It counts as `weight` calls, which must be at least 1. Only renewals of several leases
+    /// and requests for long lists weigh more.
     Execute { weight: usize, is_overloaded: bool },
     /// To be forwarded to the leader of `term`. It does not wait for calls to an earlier leader, which may hang.
     Forward { term: u64, is_overloaded: bool },
@@ -113,7 +128,7 @@ struct State {
 /// The calls of one step and priority. They share a capacity, and take none from other pools.
 #[derive(Debug)]
 struct Pool {
-    /// The free places are this number minus `running`, which may exceed it.
+    /// The free capacity is this number minus `running`, which may exceed it.
     capacity: usize,
     /// While the node is shared, a caller with this many running calls starts no more.
     window: usize,
@@ -143,13 +158,14 @@ struct CallerQueue {
 /// The pool and the queue in which a call counts, and its weight.
 #[derive(Clone, Copy, Debug)]
 struct Place {
+    /// The first index into [`State::pools`].
     step_index: usize,
     priority: Priority,
     key: (CallerKey, u64),
     weight: usize,
 }
 
-/// The place of a call: in the queue of its caller, and then among the running calls. Dropping it gives it up.
+/// A call that waits in its queue, or runs. Dropping it ends the call, and lets the next ones of that queue start.
 #[derive(Debug)]
 pub(in crate::api) struct Turn<'a> {
     queue: &'a FairQueue,
@@ -162,6 +178,7 @@ pub(in crate::api) struct Turn<'a> {
 }
 
 impl FairQueue {
+    /// `calls_max` is the setting `--max-calls`, and `proposals_max` is `--max-in-flight`.
     pub(super) fn new(calls_max: usize, proposals_max: usize) -> Self {
         let window = WINDOW_MIN.max(proposals_max / PROPOSALS_PER_WINDOW);
         let pool = |capacity, overload_window, windows| Pool {
@@ -180,7 +197,8 @@ impl FairQueue {
                 renewals,
             ]
         };
-        // Renewals and releases share one limit on calls.
+        // A normal call may need a proposal, so both settings limit its pool. `Priority::High` and `Priority::Renewal` share
+        // one limit of `calls_max` in `capacity`, so each gets half.
         let executed = [proposals_max.min(calls_max), calls_max / 2, calls_max / 2];
         FairQueue(Arc::new(Mutex::new(State {
             pools: [

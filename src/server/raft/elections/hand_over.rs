@@ -5,24 +5,48 @@
 //! bytes. Its small heartbeats arrive every 50 ms, so no follower campaigns. But a batch of entries never arrives, so nothing
 //! is committed, and within 30 s every holder with the default TTL has lost its lock. The other two nodes could have served.
 //!
-//! So the leader watches itself, and starts a *leadership transfer*. Each transfer interrupts the cluster, so a test must
-//! first confirm the symptom. The times are those of the default settings:
+//! So the leader watches itself, and *hands over*: it chooses a successor, and starts a leadership transfer (`transfer`).
+//! Each transfer interrupts the cluster, so a test must first confirm the symptom. The times are those of the default
+//! settings.
+//!
+//! # Faults of the disk
 //!
 //! | symptom | test | action |
 //! |---|---|---|
-//! | A write to the leader's disk has not ended after 3 s. | The disk is still stuck 100 ms later. After a pause of the whole process, a write only looks old. | Transfer to a voter whose disk works. |
-//! | The leader's disk is nearly full. | It still is 1.5 s later. By then, the followers have checked their own disks. | The same. |
-//! | Followers report that their calls to the leader get no response, and the leader and the other followers are no majority. | The symptom lasts through two tests of the links, and in both the leader lacks working links to a majority. | Transfer to a voter that has such links. Do not campaign for 2.1 s, because this node could win again. |
-//! | The oldest uncommitted entry has waited for 1 s, although a majority answers heartbeats. | The same. | The same, and tell the successor not to wait for the missing entries. |
-//! | That entry has waited for 3 s, or neither followers nor clients reach the leader. This is an *outage*. | The same. | Also accept a successor that lags, or that cannot be called but whose entries would reach a majority. If none takes over, log an error and make all nodes unready. |
+//! | A write has not ended after 3 s ([`STUCK_AFTER`]). | The disk is still stuck 100 ms later. After a pause of the whole process, a write only looks old. | Transfer to a voter whose disk is healthy. |
+//! | The disk is nearly full. | It still is 1.5 s later. By then, the followers have checked their own disks. | Transfer to a voter whose disk is healthy. |
 //!
-//! The leader knows the state of its disk, but of its network it sees only symptoms, which load and slow disks cause too. A
-//! transfer would not cure those. In a test of the links (`network::links`), each voter makes a large call to each other one,
-//! on a new connection. These calls wait for no disk and in no queue of callers, so they tell the causes apart.
+//! # Faults of the network
 //!
-//! A transfer may need the old leader's own vote, which it cannot give if its disk is stuck or the successor cannot reach it.
-//! The leader then only *releases* its followers: it lifts its lease on them, as `leader_exit` explains, and they request
-//! pre-votes. If they reach a majority without it, they elect a new leader. Otherwise, the term continues.
+//! A leader whose heartbeats reach a majority watches for two symptoms:
+//!
+//! - **Unanswered calls.** Followers report that their calls to the leader get no response. The leader and the followers that
+//!   report no such problem are too few for a majority.
+//! - **A stall.** The oldest uncommitted entry has waited for 1 s (`hello_timeout`).
+//!
+//! Load and slow disks cause these symptoms too, and a transfer would not cure those. So the leader tests the links
+//! (`network::links`): each voter makes a large call to each other one, on a new connection. These calls wait for no disk and
+//! in no queue of callers. They do need CPU time, so a node that has hardly any fails the test too, and the log names both
+//! causes.
+//!
+//! A fault is confirmed if a symptom lasts through two tests, and in both the leader lacks working links to a majority. Each
+//! test takes at least `hello_timeout`. The action depends on whether the leader still serves any caller:
+//!
+//! | occasion | condition | action |
+//! |---|---|---|
+//! | [`Occasion::NetworkFault`] | The fault is no outage. | Transfer to a voter that has working links to a majority. |
+//! | [`Occasion::Outage`] | The stall has lasted 3 s ([`STUCK_AFTER`]), or neither followers nor clients reach the leader. | Also accept a successor that lags or has a bad disk. It need not be callable, if its own calls reach a majority. If none takes over, log an error, and let the leader and its followers report that they are not ready. |
+//!
+//! A stall alone always ends as an outage, because it is 3 s old after the two tests. On both occasions, the old leader does
+//! not campaign for 2.1 s. After a stall, it also tells the successor not to wait for the missing entries.
+//!
+//! # If a transfer cannot succeed
+//!
+//! The successor may need the old leader's vote, which that node cannot give if its disk is stuck or the successor cannot
+//! reach it. The leader then starts no transfer, and only *releases* its followers. They stop honoring the leader's lease,
+//! during which they would neither campaign nor vote, and request pre-votes. If they reach a majority without the leader,
+//! they elect a new one. Otherwise the term continues, but their lease stays lifted until their vote changes. `leader_exit`
+//! explains what that can cost.
 //!
 //! # Invariants
 //!
@@ -58,9 +82,16 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const SPACE_LOW_DELAY: Duration = Duration::from_millis(1_500);
 
 /// The pause after a failed hand-over, because each one interrupts the cluster.
+///
+/// After a fault of the disk, it begins when the attempt ends. After a fault of the network, it begins when the attempt
+/// starts, so none of it remains if the transfer has timed out. An outage ignores it.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(10);
 
-/// For this long after a client's call, a leader counts as callable. With the default TTL, a holder calls three times as often.
+/// For this long after an acquire or renewal, clients count as able to reach the leader. With the default TTL, a holder calls
+/// three times as often.
+///
+/// Only a call during a check that confirms a fault counts; earlier calls are forgotten. The first check takes about 2 s. So
+/// if no follower reaches the leader and clients call it seldom, it can report an outage until their next call arrives.
 const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// A leader's wait for the next commit.
@@ -118,7 +149,8 @@ impl Transfers {
         }
     }
 
-    /// Returns a successor that answers now and can be elected.
+    /// Returns a successor that answers now and can be elected. If an election would need this node's vote and its disk is
+    /// stuck, this releases the followers instead, and returns `None`.
     pub(super) async fn find_successor(&self, occasion: Occasion) -> Option<u64> {
         let view = self.wait_for_successor(occasion, self.deadline()).await;
         let view = view.ok()?;
@@ -135,8 +167,8 @@ impl Transfers {
         self.successor(occasion, &view, links.as_ref())
     }
 
-    /// Watches for the three symptoms of the network. If no other node takes over in an outage, it records the fault in
-    /// `liveness`, which makes this node and its followers unready.
+    /// Watches for faults of the network. If no other node takes over in an outage, it records the fault in `liveness`, so
+    /// that this node and its followers report that they are not ready.
     pub(in crate::raft) async fn hand_over_on_network_faults(self) {
         let liveness = self.live.liveness();
         let (mut stall, own_id) = (Stall::default(), self.local.node_id());
@@ -184,12 +216,13 @@ impl Transfers {
         }
     }
 
-    /// Returns the links if this leader has symptoms throughout two tests, and fails both. One lost packet can fail one.
+    /// Returns the result of the second test if this leader has symptoms throughout two tests of the links, and fails both. A
+    /// single test would not be enough, because one lost packet can fail it.
     async fn find_network_fault(&self, stall: &mut Stall) -> Option<(LeaderView, Links)> {
         let limit = self.local.timing().hello_timeout();
         let (mut view, mut failed) = (self.view_with_symptoms(stall)?, None);
         for _ in 0..2 {
-            // Refused connections fail at once.
+            // Refused connections fail at once. The sleep keeps the tests apart, so that a brief fault cannot fail both.
             let (links, ()) =
                 tokio::join!(self.network.test_links(&view.members, limit), sleep(limit));
             if links.can_serve(self.local.node_id()) {
@@ -211,7 +244,7 @@ impl Transfers {
         })
     }
 
-    /// Like [`Self::hand_over`], for a leader whose last entries may never arrive.
+    /// Like [`Self::hand_over`], but keeps this node out of the election, and allows for entries that may never arrive.
     async fn hand_over_and_abstain(
         &self,
         view: &LeaderView,
@@ -219,13 +252,16 @@ impl Transfers {
         stalled_for: Duration,
     ) -> Duration {
         let timing = self.local.timing();
-        // This node's own calls may work and its log is the longest, so it could win again.
+        // This node's own calls may work and its log is the longest, so it could win again. `elect(false)` only stops its
+        // election timer: it still votes.
         let abstain = async {
             self.raft.runtime_config().elect(false);
             sleep(2 * timing.failover_timeout()).await;
             self.raft.runtime_config().elect(true);
         };
-        // In openraft's transfer, the successor first waits for all entries. A second request names none to wait for.
+        // openraft's request tells the successor to wait for the leader's last entry, which may never arrive after a stall.
+        // So a second request tells it to campaign with the log that it has. Their order does not matter: a campaign changes
+        // the successor's vote, and it then ignores the other request.
         let skip_entries = async {
             if stalled_for >= timing.hello_timeout() {
                 self.send_transfer(view, to, to).await;
@@ -234,7 +270,10 @@ impl Transfers {
         tokio::join!(self.hand_over(to), abstain, skip_entries).0
     }
 
-    /// Returns the pause before the next attempt. A node that cannot be called never learns who leads after it.
+    /// Transfers the leadership to `to`, and returns the pause before the next attempt.
+    ///
+    /// An error counts as a failure only if this node still leads. A node that cannot be called never learns who leads after
+    /// it, so its wait times out even if the transfer has succeeded.
     async fn hand_over(&self, to: u64) -> Duration {
         self.record_giving_way();
         match self.transfer_to(to, true, self.deadline()).await {
@@ -250,8 +289,12 @@ impl Transfers {
         (self.local.now() + self.local.timing().disk_reply_timeout()).into_std()
     }
 
-    /// Lets the followers campaign if too few answer for a transfer, and returns whether it did. The silent voters may be
-    /// dead, or only cut off from this node. Pre-votes find that out: if they fail, the term continues.
+    /// Releases the followers if this node cannot vote and too few others answer to elect a successor. Returns whether it
+    /// did. The silent voters may be dead, or only cut off from this node. Pre-votes find that out: if they fail, the term
+    /// continues.
+    ///
+    /// This node need not abstain. It remains the leader until it learns of a later term, and a leader that has started no
+    /// transfer does not campaign.
     async fn release_followers_if_too_few(&self, view: &LeaderView, can_vote: bool) -> bool {
         if view.check_can_elect(can_vote).is_ok() {
             return false;
@@ -263,7 +306,8 @@ impl Transfers {
         true
     }
 
-    /// Tells one follower that `to` may campaign with the log that it has.
+    /// Sends one follower a transfer request that names no entry to wait for. If `to` is that follower, it campaigns at once.
+    /// If `to` is [`NO_NODE`], the request is a release: the follower lifts the lease and requests pre-votes.
     async fn send_transfer(&self, view: &LeaderView, follower: u64, to: u64) {
         let vote = Vote::new_committed(view.term, self.local.node_id());
         let (mut network, record) = (self.network.clone(), &view.members.nodes[&follower]);

@@ -3,24 +3,29 @@
 //! Raft's *failure detector* is a timeout. After each heartbeat, a follower honors the *leader's lease* for 350 ms by
 //! default: it does not campaign, and it refuses votes and pre-votes to other nodes. It then waits another 150 to 350 ms
 //! before it campaigns. So after `kill -9` of the leader, the cluster would grant and renew nothing for at least half a
-//! second. Shorter timeouts would depose leaders that are merely slow.
+//! second. Shorter timeouts would depose leaders that are merely slow. (In this module, a lease is always the leader's, and
+//! never that of a lock.)
 //!
 //! The leader's kernel knows sooner. When a process dies, the kernel closes its connections and refuses new ones. So:
 //!
-//! 1. Each other node keeps a call open to the leader, which ends only when the leader stops or the connection breaks.
-//! 2. When that call ends, the node tries to connect, up to five times. Only a refusal counts as evidence. A paused process,
-//!    a lost machine or a broken cable refuses no connections, and the lease then expires as usual.
+//! 1. Each other node keeps an `Attend` call open to the leader. It carries no messages, and ends only when the leader stops
+//!    or the connection breaks.
+//! 2. When that call ends or cannot be opened, the node tries to connect, up to five times. Only a refusal counts as
+//!    evidence. A paused process, a lost machine or a broken cable refuses no connections, and the lease then expires as
+//!    usual.
 //! 3. After a refusal, a voter *lifts* the lease, which ends it early, but only on itself. openraft does that only during a
 //!    leadership transfer, so the voter sends itself the message of a transfer that names no new leader.
-//! 4. The voters request pre-votes one after the other, so that they do not split the vote. On a local network, the first
-//!    starts after 5 ms, and each further one about 40 ms later.
+//! 4. The voters start to request pre-votes one after the other, so that they do not split the vote. On a local network, the
+//!    first starts after 5 ms, and each further one about 40 ms later. Each tries again every 80 ms, whatever the size of the
+//!    cluster. So if the first two fail, the second turn of the first coincides with the first turn of the third.
 //!
 //! # Invariant
 //!
 //! **These campaigns begin a new term only if the lease has ended on a majority of the voters.** A pre-vote needs that
 //! majority, and a failed one changes no term. No follower takes another one's word that the leader has exited: each must see
-//! a refusal itself, or miss the heartbeats. The election itself is Raft's, and reads ask a quorum instead of trusting the
-//! lease. So a wrong suspicion can cost an election, but cannot lose a committed entry or cause a stale read.
+//! a refusal itself, or miss the heartbeats. A live leader also refuses pre-votes, as long as a majority answers its
+//! heartbeats. The election itself is Raft's, and reads ask a quorum instead of trusting the lease (`proposals::read_index`).
+//! So a wrong suspicion can cost an election, but cannot lose a committed entry or cause a stale read.
 //!
 //! # What a wrong suspicion costs
 //!
@@ -58,15 +63,15 @@ const PROBE_DELAYS_MS: [u64; 5] = [0, 2, 8, 30, 100];
 /// How long an attempt may take, in addition to a round trip.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Followers campaign one after the other, so that they do not split the vote. The leader tells them the order. Each
-/// gets this time, and two round trips for its pre-vote and vote.
+/// The length of a follower's turn, in addition to two round trips for its pre-vote and vote. The leader has sent each
+/// follower its rank in advance, with the heartbeats.
 const CAMPAIGN_STAGGER: Duration = Duration::from_millis(40);
 
 /// How long the first follower waits for the others to detect the failure.
 const DETECTION_DELAY: Duration = Duration::from_millis(5);
 
-/// A voter that detects the failure later refuses the first pre-vote. A far one does so by a round trip. So a follower
-/// asks again within its turn, each time after this delay and a round trip.
+/// A voter refuses pre-votes until it has detected the failure itself, which a distant one may do a round trip later. So a
+/// follower asks again within its turn, each time after this delay and a round trip.
 const REPEAT_DELAY: Duration = Duration::from_millis(10);
 const ATTEMPTS_PER_TURN: u32 = 3;
 
@@ -117,8 +122,8 @@ pub(in crate::raft) async fn campaign_when_leader_exits(
 
 /// The leader that this node watches. The watch starts again if the vote, the leader or the membership changes.
 struct FollowedLeader {
-    /// Always a committed vote. openraft lifts the lease only if this is still the node's vote, so a slow check cannot lift
-    /// the lease of a later leader.
+    /// The leader's term and id. Always *committed*, which in openraft means that a majority has granted it. openraft lifts
+    /// the lease only if this is still the node's vote, so a slow check cannot lift the lease of a later leader.
     vote: Vote,
     /// Never this node.
     leader: u64,
@@ -148,7 +153,8 @@ fn followed_leader(metrics: &RaftServerMetrics<TypeConfig>) -> Option<FollowedLe
     })
 }
 
-/// Waits for another leader or membership; `false` if Raft has stopped. The metrics also change with each call of the leader.
+/// Waits for another vote, leader or membership; `false` if Raft has stopped. The metrics also change with each heartbeat
+/// from the leader, because they include the time of the last contact.
 async fn wait_for_change(
     metrics: &mut WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     followed: &FollowedLeader,
@@ -164,6 +170,7 @@ async fn wait_for_change(
     false
 }
 
+/// Returns when the `Attend` call to the leader ends, or if it cannot be opened.
 async fn wait_for_disconnect(network: &Network, followed: &FollowedLeader) {
     if let Ok(mut stream) = network.attend(followed.leader, &followed.record).await {
         while let Ok(Some(_)) = stream.message().await {}
@@ -175,7 +182,7 @@ async fn has_exited(address: &str, round_trip: Duration) -> bool {
     for delay in PROBE_DELAYS_MS {
         tokio::time::sleep(Duration::from_millis(delay)).await;
         let limit = PROBE_TIMEOUT + round_trip;
-        // A lookup could take longer than the lease.
+        // A DNS lookup could take longer than the lease, so this uses the last known addresses.
         let addresses = fencepost_dial::known_addresses(address);
         let probe = tokio::time::timeout(limit, Socket::connect(&addresses)).await;
         match probe {
@@ -222,11 +229,14 @@ async fn campaign(
             }
             tokio::time::sleep(repeat).await;
         }
+        // A round lasts two turns, which leaves one to the other follower in a cluster of three. The difference is positive:
+        // 80 ms and four round trips, less 30 ms and three.
         tokio::time::sleep(stagger * 2 - repeat * ATTEMPTS_PER_TURN).await;
     }
 }
 
-/// Whether no node has been elected or has campaigned since. The metrics show a vote only after it is saved.
+/// Whether this node is still in the term of `followed`, with the same vote. The metrics show a new vote only after it is
+/// saved, so this also checks the term.
 fn still_follows(raft: &Raft, local: &LocalNode, followed: &FollowedLeader) -> bool {
     local.term() <= followed.vote.leader_id.term
         && raft.server_metrics().borrow_watched().vote == followed.vote

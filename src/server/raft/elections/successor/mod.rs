@@ -1,7 +1,8 @@
 //! Who leads next. This is the only rule for it, and a pure function of what the leader knows.
 //!
 //! All occasions share one order of the candidates. They differ only in what a candidate needs to be better than no change.
-//! No occasion accepts a candidate that would hand over for the same cause, so the leadership does not move back and forth.
+//! Except in an outage, a leader with a fault accepts no candidate that would hand over for the same cause. So the leadership
+//! does not move back and forth.
 
 #[cfg(test)]
 mod tests;
