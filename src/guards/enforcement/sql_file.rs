@@ -91,7 +91,7 @@ fn split_at_placeholder(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 fn indent_by(margin: &str, block: &str) -> String {
-    join_blocks(block.lines().map(|line| format!("{margin}{line}")))
+    join_blocks(block.split('\n').map(|line| format!("{margin}{line}")))
 }
 
 #[cfg(test)]

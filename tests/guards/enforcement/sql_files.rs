@@ -82,6 +82,13 @@ fn each_file_is_printed_without_its_leading_comments() {
 }
 
 #[test]
+fn a_resource_with_a_line_break_is_quoted_as_it_was_typed() {
+    let resource = "accounts/{\r\n id\n}";
+    let plan = RequiredFenceScript::new(Dialect::Postgres, "marks", "accounts", resource);
+    assert!(plan.unwrap().apply().contains(resource));
+}
+
+#[test]
 fn the_files_that_a_comment_names_exist() {
     let is_in_path = |c: char| c.is_ascii_alphanumeric() || "/_.".contains(c);
     for SqlFile { path, head, .. } in files_in(&source()) {

@@ -14,10 +14,14 @@ use crate::enforcement::{
     sql_file::{indent, join_blocks, sql},
 };
 
-/// Joins steps in PL/pgSQL. The header must not contain names, which could end its comment.
+/// Joins steps in PL/pgSQL, and indents those that are not indented yet. The header must not contain names, which could end its comment.
 pub(super) fn statement(header: &str, tables: &[&Table], steps: &[String]) -> String {
     let in_public = |table: &&Table| check_schema(table, "'public'", "public");
-    let steps: Vec<_> = steps.iter().map(|step| indent(step)).collect();
+    let indented = |step: &String| match step.starts_with(' ') {
+        true => step.clone(),
+        false => indent(step),
+    };
+    let steps: Vec<_> = steps.iter().map(indented).collect();
     let body = sql!(
         "statement.sql",
         timeout = PATIENT_TIMEOUT,
