@@ -38,7 +38,8 @@ func (m marks) raiseInMySQL(ctx context.Context, tx transaction) error {
 	return nil
 }
 
-// lockRows locks the rows of all marks, and creates those that are missing. It must come before any read.
+// lockRows locks the rows of all marks, and creates those that are missing. It comes before our first read,
+// which takes the snapshot: one from before the wait for a mark could be too old, and would then be refused.
 func (m marks) lockRows(ctx context.Context, tx transaction, batches [][]Sequencer) error {
 	for _, batch := range batches {
 		rows := join(batch, ", ", func(s Sequencer) string { return fmt.Sprintf("(X'%x', X'%x', 0, 0)", s.Resource, s.Issuer) })

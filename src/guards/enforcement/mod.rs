@@ -44,8 +44,8 @@
 //!
 //! # Reading the SQL
 //!
-//! Each function, procedure and trigger is a `.sql` file in the source of this module. The file begins with what the
-//! routine guarantees, and why. Rust chooses the files and fills in quoted values, by the two rules of `sql_file.rs`.
+//! The body of each function, procedure and trigger is in a `.sql` file in the source of this module. The file begins with
+//! what the routine guarantees, and why. Rust chooses the files and fills in quoted values, by the two rules of `sql_file.rs`.
 //! `tests/cli/recorded_sql` has whole scripts as they are printed.
 //!
 //! With a required fence, a write meets these files, in this order:

@@ -65,8 +65,8 @@ pub(super) async fn raise(
 /// Raises a mark on a server that refuses old snapshots itself.
 ///
 /// One INSERT does nearly all of it: it locks, checks and raises the mark of an existing row, and reports two
-/// affected rows. It fails if the token is refused. It reports one row if that is new, which it creates without
-/// a mark. An UPDATE then raises the new mark.
+/// affected rows. It fails if the token is refused. It reports one row if that is new, which it creates with
+/// token 0. An UPDATE then raises the new mark.
 ///
 /// An UPDATE alone would be slightly cheaper. But for a missing row it locks the gap, and two first
 /// admissions would deadlock.
@@ -109,6 +109,7 @@ async fn raise_with_server_check(
 /// every SQL mode. The row count cannot show a refusal: with system versioning, or a trigger that sets a timestamp, a
 /// row counts as changed even if the assignments leave it as it is.
 pub(super) fn raise_or_fail(allowed: &str, token: &str) -> String {
+    // `~0` is the highest unsigned number. Adding 0 makes SIGN return the increment of 1, and adding 1 overflows.
     // The token comes last: MySQL evaluates assignments from left to right.
     format!("`admissions` = `admissions` + SIGN(~0 + IF({allowed}, 0, 1)), `token` = {token}")
 }

@@ -8,7 +8,11 @@
 //! So a table of marks validates the snapshot, as in *optimistic concurrency control*. Each admitted transaction
 //! increments the mark's `admissions`, and the guard refuses a transaction whose snapshot has an older number than the
 //! locked row. The invariant: an admitted transaction's snapshot includes every transaction that has committed under
-//! this mark. For the argument and its conditions, see "Why MySQL needs three statements" in docs/reference/sql.md.
+//! this mark. For the whole argument, see "Why MySQL needs three statements" in docs/reference/sql.md.
+//!
+//! The check assumes that locking the mark does not change its row, because a transaction sees its own changes instead of
+//! its snapshot. So a trigger that sets a column of the marks, or MariaDB's system versioning, lets an old snapshot pass.
+//! At the other isolation levels, each read sees the newest row, so the check always passes.
 //!
 //! `marks` raises one mark, and `group` several. `snapshots` detects servers that can make the check themselves.
 //!

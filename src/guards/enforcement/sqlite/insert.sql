@@ -1,6 +1,7 @@
--- Guarantees that a new row has a token of 0 or more, and that REPLACE loses no mark. REPLACE removes the rows in its way
--- without firing their DELETE triggers, so this trigger looks at them first. It cannot tell REPLACE from a plain INSERT or
--- an upsert, and checks all three alike.
+-- Guarantees that a new row has a token of 0 or more, and that REPLACE loses no mark through the keys of --key and --unique.
+-- REPLACE removes the rows in its way without firing their DELETE triggers, so this trigger looks at them first. It cannot
+-- tell REPLACE from a plain INSERT or an upsert, and checks all three alike. It misses a row that REPLACE removes because of
+-- its rowid, or of a unique key that was declared after the script.
 --
 -- Blocks:
 --

@@ -1,8 +1,7 @@
 -- With --deletes keep-mark. Guarantees that the table {marks} has a tombstone for a deleted row, with at least its token.
 -- judge.sql checks a new row against that.
 --
--- This is no upsert, because in a trigger, the outer statement's OR REPLACE or OR IGNORE would override its clause. So a
--- key may have several tombstones.
+-- The table has no unique key, so a key may have several tombstones.
 
 CREATE TRIGGER {trigger} AFTER DELETE ON {table} FOR EACH ROW
 BEGIN

@@ -1,5 +1,5 @@
--- Common table expressions for the checks of a script. unique_keys has all that can make REPLACE remove a row: the table's
--- unique indexes and its INTEGER PRIMARY KEY, each with its sorted columns in one string.
+-- Common table expressions for the checks of a script. unique_keys has the table's unique indexes and its INTEGER PRIMARY
+-- KEY, each with its sorted columns in one string. Through each of them, REPLACE can remove a row.
 --
 -- An index `(x) WHERE x IS NOT NULL` does not count as partial, because NULL conflicts with nothing anyway. To recognize
 -- it, {bare_sql} is the index's definition without white space, quotes and parentheses.

@@ -5,9 +5,11 @@
 //! own transaction. PostgreSQL has the same design, but keeps its notes in settings.
 //!
 //! **The invariant: if a note names the running transaction, the mark has accepted that transaction's token, and the
-//! transaction still locks the mark.** `marks/note.sql` shows why a note neither counts after its transaction nor arises by
-//! accident. For example, a holder presents token 33, writes and commits. If the same connection then writes without a fence,
-//! the row of the note is still there, but it names the earlier transaction, so the write fails.
+//! transaction still locks the mark.** `marks/note.sql` shows why a note does not count after its transaction, and why a
+//! refused token makes none. It assumes that programs raise marks with `marks/fence.sql` or a client library.
+//!
+//! For example, a holder presents token 33, writes and commits. If the same connection then writes without a fence, the row
+//! of the note is still there, but it names the earlier transaction, so the write fails.
 //!
 //! A holder that pauses after its fence can still write and commit, even after its lease has expired. That is safe, because
 //! the next holder waits for the mark's lock, and so comes after it. The session's `wait_timeout` ends an idle holder, and a

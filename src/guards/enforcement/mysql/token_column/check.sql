@@ -8,6 +8,7 @@
 -- - Triggers follow a renamed table and keep their names, which are unique in a database.
 -- - MariaDB creates a trigger with the rights of the session's role, but runs it with those of the account alone.
 --   {lacks_rights} has lacks_rights.sql for the table, and for its marks.
+-- - A message may have at most 128 characters.
 
 BEGIN
   DO (SELECT count(*) FROM {table} WHERE FALSE);

@@ -1,5 +1,6 @@
 -- With --deletes keep-mark. Guarantees that a row which is deleted and created again has no lower token than before. It
--- fires after the insert, so it also sees the mark of a row that REPLACE has just removed.
+-- fires after the insert, so it also sees the mark of a row that REPLACE has just removed. The price is that the new row
+-- stays if a stored function or a trigger catches the error with a handler.
 --
 -- Like keep.sql, it writes the row of the mark, even if that does not exist yet, and so locks it. It then reads the newest
 -- mark, and not the one in the transaction's snapshot. update.sql explains the declarations.

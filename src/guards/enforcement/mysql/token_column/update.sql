@@ -2,9 +2,10 @@
 -- newest version before it fires this trigger, at every isolation level. So the comparison and the write are one atomic
 -- step. A changed key would leave the old key without a mark.
 --
--- The trigger cannot see which columns the statement sets, so an UPDATE without a token presents the row's own.
+-- The trigger cannot see which columns the statement sets, so an UPDATE without a token presents the row's own. Nor does
+-- it see the changes of a BEFORE trigger that is created after it, because that one fires later.
 --
--- The declarations are the same in all triggers of this folder. SIGNAL takes no expression, so a message with numbers goes
+-- All lasting triggers of this folder have the same declarations. SIGNAL takes no expression, so a message with numbers goes
 -- through fencepost_text. The handler explains the errors after a change of the table's columns: an unknown column (1054),
 -- and a key that the table of marks cannot store (1264 to 1406) or compare (1267).
 --

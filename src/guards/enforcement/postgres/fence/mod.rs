@@ -5,7 +5,8 @@
 //! then looks for the note of each row's resource.
 //!
 //! **The invariant: if a transaction has a note, the mark has accepted that transaction's token, and the transaction still
-//! locks the mark.** `marks/note.sql` shows why a note neither outlives the lock nor arises by accident.
+//! locks the mark.** `marks/note.sql` shows why a note cannot outlive the lock, and why a refused token makes none. It assumes
+//! that programs raise marks with `marks/fence.sql` or a client library.
 //!
 //! For example, `accounts` requires the resource `accounts/{id}`, and the mark of `accounts/1` is 34:
 //!
@@ -18,7 +19,7 @@
 //! | presents token 34, and pauses until its lease has expired | raised and locked | yes | passes |
 //!
 //! The last row is safe, because the next holder must raise the same mark. It waits for the lock, so all its reads and writes
-//! come after the paused transaction has ended. From then on, token 34 is stale. [`idle`] limits that wait.
+//! come after the paused transaction has ended. From then on, token 34 is stale. An [`idle`] timeout can limit the wait.
 //!
 //! Clients need to know nothing of notes: they send the same upsert as without a requirement.
 //!

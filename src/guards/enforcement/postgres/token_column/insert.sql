@@ -1,5 +1,6 @@
--- BEFORE INSERT, for each row. Guarantees that a new row has a token of 0 or more, so no stored token is negative.
--- named.sql relies on that. An upsert that finds a row also fires the triggers for UPDATE, which compare the tokens.
+-- BEFORE INSERT, for each row. Guarantees that a new row has a token of 0 or more. named.sql assumes that older rows have
+-- one too, which the script does not check. An upsert that finds a row also fires the triggers for UPDATE, which compare
+-- the tokens.
 --
 -- A function refers to columns by name, and each session remembers their types. So a write fails after a change of
 -- these columns, and the handler at the end says what to do.

@@ -4,6 +4,7 @@
 -- From the row alone, a statement without a token looks like one that presents the row's own token. But PostgreSQL
 -- fires this trigger only if the statement names the column. It passes that fact on in the row: token 7 becomes -8,
 -- and 0 becomes -1. No valid token is negative, and update.sql, which fires next, restores it.
+-- In a MERGE, one branch that names the column counts for all branches.
 
 BEGIN
   IF NEW.{token} IS NULL OR NEW.{token} < 0 THEN

@@ -1,4 +1,4 @@
--- Part of procedure.sql. Guarantees that the table of marks has exactly one row for each resource, whose names compare byte
+-- Part of procedure.sql. Guarantees that the table of marks has at most one row for each resource, whose names compare byte
 -- for byte, and that fencepost_fence raises these marks: the script keeps an existing procedure, which names its table.
 --
 -- Blocks: fires_triggers.sql and no_other_marks.sql.

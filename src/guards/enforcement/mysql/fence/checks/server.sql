@@ -1,6 +1,6 @@
 -- Part of procedure.sql. Guarantees that the triggers can name their transaction, by trying it as ../marks/note.sql does.
--- A replica must not run the triggers itself, because its transactions have other names. Errors 1142 and 1143 are missing
--- privileges.
+-- With binlog_format = STATEMENT, a replica would run the triggers itself, find no note, and stop. Errors 1142 and 1143 are
+-- missing privileges.
 
 IF VERSION() REGEXP 'MariaDB|^5[.]|^8[.]0[.]([0-9]|1[0-9]|2[0-8])([^0-9]|$)' THEN
   SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'fencepost: a required fence needs MySQL 8.0.29 or later, and does not work in MariaDB';

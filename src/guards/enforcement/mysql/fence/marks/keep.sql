@@ -1,4 +1,5 @@
 -- Guarantees that no DELETE or REPLACE removes a mark. Without its mark, a resource would admit any token.
+-- TRUNCATE fires no trigger.
 
 CREATE TRIGGER {trigger} BEFORE DELETE ON {marks} FOR EACH ROW
 BEGIN

@@ -1,5 +1,6 @@
 -- Guarantees that a mark never falls and keeps its resource and issuer, and that a *note* names a running transaction only
--- if that transaction has raised the resource's mark, and still holds its row lock.
+-- if that transaction has raised the resource's mark, and still holds its row lock. ../table/trigger.sql explains the one
+-- exception to the first: a stored function or a trigger that catches the error keeps the change.
 --
 -- A note is a row of the table fencepost_notes: the resource, and the name of the transaction that has raised its mark.
 -- ../table/check_row.sql looks for the row that has its resource and its own transaction's name. That name is a UUID of
@@ -13,14 +14,14 @@
 --   number, and every other session has another UUID. A pool that resets the session only causes a new UUID. This assumes
 --   that no proxy copies @fencepost_session to another connection, whose numbers could be the same.
 --
--- No note arises by accident:
+-- No note arises by accident, as long as programs raise marks with fence.sql or a client library:
 --
 -- - The first statement of fence.sql and of the clients fires this trigger too, even with a stale token. But only their
 --   last statement increments `admissions`, and only if it has accepted the token. Nothing else notes a resource.
 -- - If the server records no transaction, MAX gives NULL, and so does CONCAT. The note then gets an empty name, and a
 --   search for NULL finds nothing.
 --
--- Deliberate SQL can make a note: an account that may fence can also increment `admissions` by hand.
+-- Other SQL can make a note. A hand-written upsert that always increments `admissions` would admit a stale holder.
 --
 -- A resource has one row, but no other transaction can overwrite it meanwhile: it would first have to lock the mark.
 --

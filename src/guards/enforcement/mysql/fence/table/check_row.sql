@@ -5,9 +5,9 @@
 --
 -- A transaction always sees its own notes, at every isolation level, so the searches need no lock.
 --
--- With binlog_format = MIXED or SERIALIZABLE, they take locks anyway, and the search for a missing note locks a gap, in
+-- At SERIALIZABLE, or with binlog_format = MIXED, they take locks anyway. The search for a missing note then locks a gap, in
 -- which other sessions make theirs. So a valid write must never search for a missing note. That is why the first search
--- runs only if @fencepost_unfenced says that this transaction has called allow_unfenced.sql.
+-- runs only if @fencepost_unfenced says that this transaction has called fencepost_allow_unfenced().
 --
 -- - {resource} is an expression such as CONCAT('accounts/', OLD.id). It is NULL if a column is, and NULL has no note.
 -- - A longer resource is cut to {resource_chars} characters. That is one more than a lock's name can have, so the cut text

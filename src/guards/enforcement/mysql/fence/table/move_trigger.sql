@@ -1,5 +1,6 @@
 -- Guarantees that an UPDATE which moves a row to another resource has a note for the new resource, too. trigger.sql has
 -- checked the old one, so this runs check_row.sql only if the two differ.
+-- This is an AFTER trigger, so the exception that trigger.sql describes applies.
 
 CREATE TRIGGER {trigger} {time} {event} ON {table} FOR EACH ROW
 BEGIN

@@ -1,4 +1,4 @@
--- A step of a migration. Guarantees that the table of marks has exactly one row for each resource, which survives a crash
+-- A step of a migration. Guarantees that the table of marks has at most one row for each resource, which survives a crash
 -- and fires the triggers. A nondeterministic collation would let two resources share a mark.
 
 /* Stops unless the table of marks is there, and fits. */

@@ -1,6 +1,6 @@
 -- Guarantees that the marks have a working trigger with the function of limit_idle_time.sql, which is {body}. It follows
 -- ../migration/owned_function.sql for the owner, and ../locks/lock.sql for the locks. Only a missing or broken trigger
--- needs a lock on the marks.
+-- needs a lock on the marks. The REVOKE keeps other roles from using the function in their own triggers.
 --
 -- With --no-triggers, {create_marks} creates the table if it is missing.
 

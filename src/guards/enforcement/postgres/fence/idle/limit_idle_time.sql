@@ -1,9 +1,10 @@
--- BEFORE INSERT on the table of marks, for each statement. Guarantees that PostgreSQL ends a transaction which stays idle
--- for the timeout while it may lock a mark, so a frozen holder cannot block the next one for longer.
+-- BEFORE INSERT on the table of marks, for each statement. Guarantees that PostgreSQL ends a fenced transaction which stays
+-- idle for the timeout, and so unlocks its marks for the next holder. A holder that is frozen within a statement, or has
+-- prepared its transaction, is not idle: see docs/reference/sql.md#what-the-idle-timeout-does-not-end.
 --
 -- It fires for the statement, because a refused token locks the mark without changing a row. Every fence is an upsert,
--- which would fire a trigger for INSERT OR UPDATE twice. The settings are local, so they end exactly when the lock does:
--- with the transaction, or at a rollback to an earlier savepoint. A shorter timeout of the session stays.
+-- which would fire a trigger for INSERT OR UPDATE twice. The settings are local, so they end with the transaction, or at a
+-- rollback to a savepoint from before the fence. A shorter timeout of the session stays.
 --
 -- The timeout is in the text of the function, so a change locks no table. examples/recipes/check_fences.sql READS IT FROM
 -- THERE. The function has its caller's search path, so it names pg_catalog everywhere.

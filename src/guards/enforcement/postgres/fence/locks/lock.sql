@@ -2,7 +2,8 @@
 -- behind it: while the migration waits for a lock that blocks writers, the writers queue up behind it, too.
 --
 -- So it first takes SHARE UPDATE EXCLUSIVE, which blocks no writer, but makes autovacuum give way. All blocking locks then
--- share one short deadline. If the session has its own lock_timeout, that one applies instead.
+-- share one short deadline. If the session has its own lock_timeout, that one applies instead. A broken trigger that a
+-- later step replaces takes its own lock, with the same timeout.
 --
 -- {tables} joins the arrays of tables_to_lock.sql.
 

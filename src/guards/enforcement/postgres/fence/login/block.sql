@@ -1,5 +1,5 @@
--- The block around apply.sql or undo.sql. Guarantees that they run no code of another role with CREATEROLE, and that the
--- applying role has only its earlier memberships afterwards: the last loop gives back what borrow_roles.sql has taken.
+-- The block around apply.sql or undo.sql. It stops if a third role owns the gate's schema or table, because that role's code
+-- would run with CREATEROLE. The last loop revokes what borrow_roles.sql has granted.
 
 DECLARE
   old_role pg_catalog.text := current_setting('role');

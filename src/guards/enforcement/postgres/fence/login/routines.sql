@@ -1,7 +1,7 @@
 -- The routines of a fenced login. `fencepost guard login` calls take_login, at the end of this file. Once that returns, no
 -- earlier holder of the lock can write through the login, or commit a fenced transaction. It takes three steps:
 --
--- 1. rename_login gives the role the new token as its name, and commits. Earlier holders know only older names.
+-- 1. rename_login gives the role the new token as its name, and commits. Earlier holders use only older names.
 -- 2. end_sessions ends the sessions that the role already has, and waits for logins in progress and prepared transactions.
 -- 3. raise_mark raises the mark of the resource, for programs that fence their transactions instead.
 --

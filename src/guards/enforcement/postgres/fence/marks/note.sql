@@ -15,7 +15,7 @@
 -- - If a pool or a program copies the setting into a later transaction, the copy has the wrong id. These ids have 64
 --   bits, and do not wrap around.
 --
--- No note arises by accident:
+-- No note arises by accident, as long as programs raise marks with fence.sql or a client library:
 --
 -- - A row trigger fires only for a row that was written. With a stale or foreign token, the WHERE clause of a client's
 --   upsert is false, so it writes no row. A plain UPDATE that lowers the token gets the error below.
@@ -23,17 +23,19 @@
 -- - The search is for a substring, but no note is part of another one. Names of tables and schemas that the scripts accept
 --   have no tab, and quote_literal doubles each quote inside a resource, so the note of 'a' is not found in that of 'ab'.
 --
--- Deliberate SQL can make a note: any session can call set_config, or set a mark to its current token.
+-- Other SQL can make a note. Any statement that sets the token column without lowering it does, so a hand-written upsert
+-- with `SET token = greatest(...)` would admit a stale holder. And any session can call set_config.
 --
 -- The first branch is not taken for an INSERT, whose OLD.token is NULL, and the second not for a setting that is still
 -- missing or empty. The second branch skips the note in two cases:
 --
 -- - The transaction may write without a fence (allow_unfenced.sql), and the setting already has 16 KiB of notes. Each note
---   copies the setting, so a bulk insert of marks would otherwise take quadratic time.
+--   copies the setting, so a bulk insert of marks would otherwise take quadratic time. After end_unfenced.sql, the
+--   earlier notes still count, but a skipped mark needs another fence.
 -- - The setting already has this note.
 --
--- The notes are spread over 64 settings, by a hash of the resource. With one setting, each mark would copy all earlier
--- notes. With one for each resource, a session would grow forever, because it never forgets the name of a setting.
+-- The notes are spread over 64 settings, by the low six bits of the resource's hash. With one setting, each mark would copy
+-- all earlier notes. With one for each resource, a session would grow forever, because it never forgets a setting's name.
 -- TG_TABLE_NAME has the collation "C", so the resource gets it too; two different collations would be an error.
 --
 -- NEVER CHANGE THE TEXT OF A NOTE OR THE NAME OF ITS SETTING. A migration replaces this function, but the functions of

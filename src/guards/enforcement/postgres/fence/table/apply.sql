@@ -1,5 +1,6 @@
--- A step of a migration. Guarantees that every write to the table runs the function of ../row_check/row_check.sql, also a
--- TRUNCATE of one partition. Partitions get the row triggers from their parent.
+-- A step of a migration. Guarantees that INSERT, UPDATE, DELETE and TRUNCATE run the function of ../row_check/row_check.sql.
+-- Partitions get the row triggers from their parent. But a partition that is added later, or is a foreign table, has no
+-- trigger for its own TRUNCATE.
 --
 -- {truncate_action} is a literal with the end of the trigger's definition. Its WHEN clause is always true, but names the
 -- marks. PostgreSQL records that as a dependency, by which the scripts also find the marks of a table.
