@@ -269,7 +269,7 @@ async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
             return Err(invalid("owner", "a new token would break the order"));
         }
         "hold_shared" if minimum.is_some() => {
-            return Err(invalid("at_least", "a shared hold prevents no second run"));
+            return Err(invalid("at_least", "cannot be used with a shared hold"));
         }
         "resume" if owner.is_some() => return Err(invalid("owner", "a ticket keeps its owner")),
         "resume" => {
