@@ -1,4 +1,4 @@
-//! Follows docs/capacity.md.
+//! Follows docs/capacity.md and docs/reference/moving-a-prefix.md.
 
 use std::time::{Duration, SystemTime};
 
@@ -17,6 +17,7 @@ use crate::{
 };
 
 const PAGE: &str = include_str!("../../../docs/capacity.md");
+const MOVING: &str = include_str!("../../../docs/reference/moving-a-prefix.md");
 
 /// `write RESOURCE TOKEN BALANCE` runs a fenced transaction, and `marks` prints all marks.
 const FUNCTIONS: &str = r#"
@@ -94,7 +95,7 @@ impl Site {
 
     /// Step 3.
     async fn revoke_all(&self, cluster: &str) {
-        let revoke = block(PAGE, "revoke.sh").replace("prod/", &format!("{cluster}/"));
+        let revoke = block(MOVING, "revoke.sh").replace("prod/", &format!("{cluster}/"));
         let left = "fencepost list billing/ --output json | jq '.grants | length'";
         eventually("no lock of the prefix is left", TIMEOUT, async || {
             self.output(&revoke).await;
@@ -151,7 +152,7 @@ async fn a_moved_prefix_keeps_its_marks_and_refuses_the_holders_of_the_old_clust
 
     let too_early = site.acquire("billing", "billing/1").await;
     site.assert_stale("billing/1", &too_early).await;
-    site.output(block(PAGE, "continue-tokens.sh")).await;
+    site.output(block(MOVING, "continue-tokens.sh")).await;
     assert_eq!(site.output("marks").await, marks);
 
     site.assert_takes_over("billing", paused, 20).await;
@@ -164,14 +165,14 @@ async fn a_prefix_that_has_moved_back_refuses_the_holders_of_the_new_cluster() {
     let site = Site::new().await;
     site.acquire("prod", "search/1").await;
     site.old.let_application_hold("['search/']").await;
-    site.output(block(PAGE, "continue-tokens.sh")).await;
+    site.output(block(MOVING, "continue-tokens.sh")).await;
     site.advance_tokens("billing", 1).await;
     let paused = site.pause_holders("billing").await;
 
     site.new.let_application_hold("[]").await;
     site.assert_refuses_the_prefix("billing").await;
     site.revoke_all("billing").await;
-    site.output(block(PAGE, "move-back.sh")).await;
+    site.output(block(MOVING, "move-back.sh")).await;
     site.old.let_application_hold("['*']").await;
     site.assert_takes_over("prod", paused, 30).await;
 }
