@@ -14,7 +14,8 @@ use crate::enforcement::{
     sql_file::{indent, join_blocks, sql},
 };
 
-/// Joins steps in PL/pgSQL, and indents those that are not indented yet. The header must not contain names, which could end its comment.
+/// Joins steps in PL/pgSQL, and indents them, except for `table/apply.sql`, which comes indented. The header must not
+/// contain names, which could end its comment.
 pub(super) fn statement(header: &str, tables: &[&Table], steps: &[String]) -> String {
     let in_public = |table: &&Table| check_schema(table, "'public'", "public");
     let indented = |step: &String| match step.starts_with(' ') {
