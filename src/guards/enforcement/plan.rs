@@ -233,6 +233,29 @@ impl Enforcement {
         }
     }
 
+    /// The condition that the token of the row `NEW` is stale for the kept mark of a deleted row.
+    pub(super) fn is_stale_for(&self, mark: &str) -> String {
+        let token = self.token.quoted();
+        match self.equal {
+            EqualTokens::MayWriteAgain => format!("NEW.{token} < {mark}"),
+            // A row that no holder had written leaves no mark.
+            EqualTokens::Once => format!("NEW.{token} <= {mark} AND {mark} > 0"),
+        }
+    }
+
+    /// Drops triggers in MySQL, MariaDB or SQLite, where their names include that of the table.
+    pub(super) fn drop_triggers(&self, script: &mut Script, parts: &[&str]) {
+        for part in parts {
+            let sql = format!("DROP TRIGGER IF EXISTS {}", self.table.object_name(part));
+            script.add_step("", sql);
+        }
+    }
+
+    /// `'a', 'b'`: the names of the key's columns, for catalogue queries.
+    pub(super) fn key_names(&self) -> String {
+        join_columns(&self.key, ", ", Name::literal)
+    }
+
     /// `"a", "b"`: the key's columns.
     pub(super) fn key_list(&self) -> String {
         join_columns(&self.key, ", ", Name::quoted)

@@ -95,7 +95,7 @@ fn check_columns(plan: &Enforcement) -> Vec<Check> {
             "a column of the key is generated, so that triggers cannot read it; name another key with --key",
             format!(
                 "EXISTS ({columns} WHERE hidden AND name COLLATE NOCASE IN ({}))",
-                join_columns(&plan.key, ", ", Name::literal)
+                plan.key_names()
             ),
         ),
     ]

@@ -11,8 +11,6 @@
 
 mod checks;
 
-use fencepost_core::guard::EqualTokens;
-
 use super::{
     Deletes, Enforcement, Script, UnnamedToken,
     name::Name,
@@ -36,12 +34,7 @@ const TRIGGERS: [&str; 7] = [
 pub(super) fn apply(plan: &Enforcement) -> Script {
     let mut script = plan.apply_script(LIMITS, "INTEGER");
     checks::preflight(plan, &mut script);
-    for part in TRIGGERS {
-        script.add_step(
-            "",
-            format!("DROP TRIGGER IF EXISTS {}", plan.table.object_name(part)),
-        );
-    }
+    plan.drop_triggers(&mut script, &TRIGGERS);
     if plan.deletes == Deletes::KeepMark {
         create_marks_table(plan, &mut script);
     }
@@ -63,12 +56,7 @@ pub(super) fn apply(plan: &Enforcement) -> Script {
 
 pub(super) fn undo(plan: &Enforcement) -> Script {
     let mut script = Script::new(plan.dialect, plan.undo_header());
-    for part in TRIGGERS {
-        script.add_step(
-            "",
-            format!("DROP TRIGGER IF EXISTS {}", plan.table.object_name(part)),
-        );
-    }
+    plan.drop_triggers(&mut script, &TRIGGERS);
     if plan.unnamed == UnnamedToken::Refuse {
         let note = plan.table.related_table("note").quoted();
         script.add_step("", format!("DROP TABLE IF EXISTS {note}"));
@@ -248,11 +236,6 @@ fn keep_marks(plan: &Enforcement, script: &mut Script) {
             mark_has_key = columns_equal(&plan.key, "OLD", "m"),
         ),
     );
-    let is_stale = match plan.equal {
-        EqualTokens::MayWriteAgain => format!("NEW.{token} < m.{token}"),
-        // A row that no holder had written leaves no mark.
-        EqualTokens::Once => format!("NEW.{token} <= m.{token} AND m.{token} > 0"),
-    };
     script.add_step(
         "Checks a new row against the mark that was kept of a deleted one. From then on, the row carries the mark.",
         sql!(
@@ -263,7 +246,7 @@ fn keep_marks(plan: &Enforcement, script: &mut Script) {
             token = token,
             required_token = plan.required_token(&format!("m.{token}")),
             mark_has_key = columns_equal(&plan.key, "NEW", "m"),
-            is_stale = is_stale,
+            is_stale = plan.is_stale_for(&format!("m.{token}")),
             marks_of_key = columns_equal(&plan.key, "NEW", &marks),
         ),
     );

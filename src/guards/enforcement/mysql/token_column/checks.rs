@@ -5,7 +5,6 @@ use crate::enforcement::{
     Deletes, Enforcement, Script,
     mysql::{run_procedure, schema},
     name::{Name, Table},
-    plan::join_columns,
     sql_file::sql,
 };
 
@@ -27,19 +26,19 @@ fn body(plan: &Enforcement) -> String {
     let mut lacks = vec![lacks_rights(&plan.table, &["TRIGGER", "SELECT"])];
     let (and_not_null, that_are_not_null) = match plan.deletes {
         Deletes::Refuse => ("", ""),
-        Deletes::KeepMark => (" AND nullable <> 'YES'", " that are NOT NULL"),
+        Deletes::KeepMark => {
+            let rights = ["SELECT", "INSERT", "UPDATE"];
+            lacks.push(lacks_rights(&plan.marks_table(), &rights));
+            (" AND nullable <> 'YES'", " that are NOT NULL")
+        }
     };
-    if plan.deletes == Deletes::KeepMark {
-        let rights = ["SELECT", "INSERT", "UPDATE"];
-        lacks.push(lacks_rights(&plan.marks_table(), &rights));
-    }
     sql!(
         "check.sql",
         table = plan.table.quoted(),
         schema = schema(&plan.table),
         table_name = plan.table.name().literal(),
         token_name = plan.token.literal(),
-        key_names = join_columns(&plan.key, ", ", Name::literal),
+        key_names = plan.key_names(),
         key_length = plan.key.len(),
         fixed_names = fixed_names.join(", "),
         fixed_count = fixed_names.len(),

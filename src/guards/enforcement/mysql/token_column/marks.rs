@@ -1,7 +1,5 @@
 //! The table that keeps the marks of deleted rows.
 
-use fencepost_core::guard::EqualTokens;
-
 use super::replace_trigger;
 use crate::enforcement::{
     Enforcement, Script,
@@ -72,23 +70,17 @@ fn keep_trigger(plan: &Enforcement) -> String {
 }
 
 fn judge_trigger(plan: &Enforcement) -> String {
-    let token = plan.token.quoted();
-    let is_stale = match plan.equal {
-        EqualTokens::MayWriteAgain => format!("NEW.{token} < fencepost_mark"),
-        // A row that no holder had written leaves no mark.
-        EqualTokens::Once => format!("NEW.{token} <= fencepost_mark AND fencepost_mark > 0"),
-    };
     sql!(
         "judge.sql",
         trigger = plan.table.object_name("judge"),
         table = plan.table.quoted(),
         marks = plan.marks_table().quoted(),
         key = plan.key_list(),
-        token = token,
+        token = plan.token.quoted(),
         new_key = plan.key_of("NEW"),
         same_key = same_key(plan, "NEW"),
         same_collation = same_collation(plan, "NEW"),
-        is_stale = is_stale,
+        is_stale = plan.is_stale_for("fencepost_mark"),
         required_token = plan.required_token("fencepost_mark"),
     )
 }

@@ -59,22 +59,22 @@ pub(in crate::enforcement) fn apply(plan: &Enforcement) -> Script {
     match plan.deletes {
         Deletes::Refuse => {
             refuse_deletes(plan, &mut script);
-            drop_triggers(plan, &mut script, &["keep", "judge"]);
+            plan.drop_triggers(&mut script, &["keep", "judge"]);
         }
         Deletes::KeepMark => {
             marks::keep_marks(plan, &mut script);
-            drop_triggers(plan, &mut script, &["delete"]);
+            plan.drop_triggers(&mut script, &["delete"]);
         }
     }
-    drop_triggers(plan, &mut script, &BARRIERS);
+    plan.drop_triggers(&mut script, &BARRIERS);
     script.add_step("", "UNLOCK TABLES");
     script
 }
 
 pub(in crate::enforcement) fn undo(plan: &Enforcement) -> Script {
     let mut script = Script::new(plan.dialect, plan.undo_header());
-    drop_triggers(plan, &mut script, &TRIGGERS);
-    drop_triggers(plan, &mut script, &BARRIERS);
+    plan.drop_triggers(&mut script, &TRIGGERS);
+    plan.drop_triggers(&mut script, &BARRIERS);
     script.add_step(
         "Exists only if the check stopped an earlier run.",
         format!(
@@ -143,13 +143,6 @@ fn refuse_deletes(plan: &Enforcement, script: &mut Script) {
 
 /// MySQL has no CREATE OR REPLACE TRIGGER.
 fn replace_trigger(plan: &Enforcement, script: &mut Script, part: &str, why: &str, create: String) {
-    drop_triggers(plan, script, &[part]);
+    plan.drop_triggers(script, &[part]);
     script.add_step(why, create);
-}
-
-fn drop_triggers(plan: &Enforcement, script: &mut Script, parts: &[&str]) {
-    for part in parts {
-        let sql = format!("DROP TRIGGER IF EXISTS {}", plan.table.object_name(part));
-        script.add_step("", sql);
-    }
 }

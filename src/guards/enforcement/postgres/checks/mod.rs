@@ -1,12 +1,7 @@
 //! The checks of a table that the scripts for token columns and for required fences share.
 
 use super::regclass;
-use crate::enforcement::{
-    Enforcement,
-    name::{Name, Table},
-    plan::join_columns,
-    sql_file::sql,
-};
+use crate::enforcement::{Enforcement, name::Table, sql_file::sql};
 
 pub(super) fn exists(table: &Table) -> String {
     sql!("exists.sql", table = regclass(table))
@@ -20,7 +15,7 @@ pub(super) fn lacks_key(plan: &Enforcement) -> String {
     sql!(
         "lacks_key.sql",
         table = regclass(&plan.table),
-        key_names = join_columns(&plan.key, ", ", Name::literal),
+        key_names = plan.key_names(),
         key_length = plan.key.len(),
     )
 }

@@ -6,7 +6,6 @@ use super::{DELETE, KEEP, drop_trigger, function, trigger};
 use crate::enforcement::{
     Enforcement, Script,
     name::Name,
-    plan::join_columns,
     postgres::{do_block, regclass, text},
     sql_file::{join_blocks, sql},
 };
@@ -43,7 +42,7 @@ fn align(plan: &Enforcement) -> String {
         marks_class = regclass(&plan.marks_table()),
         marks = plan.marks_table().quoted(),
         key = plan.key_list(),
-        key_names = join_columns(&plan.key, ", ", Name::literal),
+        key_names = plan.key_names(),
         token = plan.token.quoted(),
         token_name = plan.token.literal(),
         old_index = plan.table.object_name("marks_key"),

@@ -10,7 +10,6 @@ use super::{checks, create_function, do_block, regclass};
 use crate::enforcement::{
     Deletes, Enforcement, Script, UnnamedToken,
     name::Name,
-    plan::join_columns,
     sql_file::{block_if, indent, join_blocks, sql},
 };
 
@@ -75,7 +74,7 @@ fn check(plan: &Enforcement) -> String {
         "check.sql",
         table = table,
         token_name = plan.token.literal(),
-        key_names = join_columns(&plan.key, ", ", Name::literal),
+        key_names = plan.key_names(),
         function_names = functions.join(", "),
         marks_name = marks.name().literal(),
         check_exists = checks::exists(&plan.table),
