@@ -1,21 +1,16 @@
 //! A program that embeds a node can change the settings that `Config` has only in `raw_values`.
 
-use std::net::SocketAddr;
-
 use fencepost_server::{
     config::{Config, RawValue, Source},
     node::{self, Addresses, Listeners, Node},
 };
 use fencepost_testing::{
     json_api::JsonConnection,
+    nodes::pages,
     waiting::{TIMEOUT, eventually},
 };
 use serde_json::json;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    sync::oneshot,
-};
+use tokio::sync::oneshot;
 
 use crate::nodes::Nodes;
 
@@ -30,15 +25,6 @@ fn changed_config(nodes: &mut Nodes) -> Config {
     config
 }
 
-async fn metrics(address: SocketAddr) -> String {
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    let request = b"GET /metrics HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
-    stream.write_all(request).await.unwrap();
-    let mut page = String::new();
-    stream.read_to_string(&mut page).await.unwrap();
-    page
-}
-
 async fn assert_changes_apply(addresses: Addresses) {
     let mut connection = JsonConnection::open(addresses.client).await.unwrap();
     let body = json!({"resource": "r"});
@@ -47,7 +33,8 @@ async fn assert_changes_apply(addresses: Addresses) {
     assert!(response.body.to_string().contains("--no-json-api"));
 
     let page = eventually("the metrics have the changed prefix", TIMEOUT, async || {
-        Some(metrics(addresses.http).await).filter(|page| page.contains(r#"prefix="changed/""#))
+        let (_, page) = pages::get(addresses.http, "/metrics").await.ok()?;
+        Some(page).filter(|page| page.contains(r#"prefix="changed/""#))
     })
     .await;
     assert!(!page.contains("validated/"), "{page}");
