@@ -55,7 +55,7 @@
 //!   interrupts nothing.
 //! - **The successor must win an ordinary election**, in which the voters compare their logs with its log. So a wrong
 //!   diagnosis costs an election, but no committed entry. A successor that does not wait for the missing entries can lose
-//!   only uncommitted ones, and no caller has been told that those succeeded.
+//!   only uncommitted ones, for which no caller has received a successful response.
 
 use std::time::Duration;
 
