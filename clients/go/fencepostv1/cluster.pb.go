@@ -190,7 +190,10 @@ type StatusResponse struct {
 	Faults []string `protobuf:"bytes,36,rep,name=faults,proto3" json:"faults,omitempty"`
 	// Why this node refuses all new grants while it leads, such as a nearly full disk, with the remedy. It still votes and
 	// renews. Empty if it can grant.
-	WhyNoGrants   string `protobuf:"bytes,37,opt,name=why_no_grants,json=whyNoGrants,proto3" json:"why_no_grants,omitempty"`
+	WhyNoGrants string `protobuf:"bytes,37,opt,name=why_no_grants,json=whyNoGrants,proto3" json:"why_no_grants,omitempty"`
+	// The number of calls on this connection that wait for their turn. With 0 and `in_touch`, the node has begun every
+	// call that it has received before this one. This acknowledges an Acquire that waits, and so has no response yet.
+	Backlog       uint64 `protobuf:"varint,38,opt,name=backlog,proto3" json:"backlog,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -482,6 +485,13 @@ func (x *StatusResponse) GetWhyNoGrants() string {
 		return x.WhyNoGrants
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetBacklog() uint64 {
+	if x != nil {
+		return x.Backlog
+	}
+	return 0
 }
 
 type Member struct {
@@ -1650,7 +1660,7 @@ var File_fencepost_v1_cluster_proto protoreflect.FileDescriptor
 const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1afencepost/v1/cluster.proto\x12\ffencepost.v1\x1a\x19fencepost/v1/issuer.proto\"\x0f\n" +
-	"\rStatusRequest\"\x98\v\n" +
+	"\rStatusRequest\"\xb2\v\n" +
 	"\x0eStatusResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12&\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x12.fencepost.v1.RoleR\x04role\x12\x12\n" +
@@ -1693,7 +1703,8 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\x19is_promoted_automatically\x18\" \x01(\bH\x03R\x17isPromotedAutomatically\x88\x01\x01\x12\x1a\n" +
 	"\bwarnings\x18# \x03(\tR\bwarnings\x12\x16\n" +
 	"\x06faults\x18$ \x03(\tR\x06faults\x12\"\n" +
-	"\rwhy_no_grants\x18% \x01(\tR\vwhyNoGrantsB\x11\n" +
+	"\rwhy_no_grants\x18% \x01(\tR\vwhyNoGrants\x12\x18\n" +
+	"\abacklog\x18& \x01(\x04R\abacklogB\x11\n" +
 	"\x0f_tls_expires_atB\x13\n" +
 	"\x11_access_file_hashB\x11\n" +
 	"\x0f_avoids_leadingB\x1c\n" +

@@ -283,7 +283,10 @@ type ResponseHeader struct {
 	// Why this node does not currently take part in a cluster, as a sentence: for instance, it waits for the
 	// other initial members, or it runs on a copy of another node's data directory. Empty if it takes part.
 	// In a status, a follower also says here why the cluster cannot rely on it.
-	WhyNoPart     string `protobuf:"bytes,6,opt,name=why_no_part,json=whyNoPart,proto3" json:"why_no_part,omitempty"`
+	WhyNoPart string `protobuf:"bytes,6,opt,name=why_no_part,json=whyNoPart,proto3" json:"why_no_part,omitempty"`
+	// The node or its leader is short of CPU time, or the node holds other calls of this connection back. If the call was
+	// slow, a client should then make fewer calls at once. Slow disks and long links do not set this field.
+	Congested     bool `protobuf:"varint,7,opt,name=congested,proto3" json:"congested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -358,6 +361,13 @@ func (x *ResponseHeader) GetWhyNoPart() string {
 		return x.WhyNoPart
 	}
 	return ""
+}
+
+func (x *ResponseHeader) GetCongested() bool {
+	if x != nil {
+		return x.Congested
+	}
+	return false
 }
 
 // The current leader.
@@ -3270,7 +3280,7 @@ var File_fencepost_v1_issuer_proto protoreflect.FileDescriptor
 
 const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\n" +
-	"\x19fencepost/v1/issuer.proto\x12\ffencepost.v1\"\xd3\x01\n" +
+	"\x19fencepost/v1/issuer.proto\x12\ffencepost.v1\"\xf1\x01\n" +
 	"\x0eResponseHeader\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x16\n" +
@@ -3278,7 +3288,8 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\rapplied_index\x18\x03 \x01(\x04R\fappliedIndex\x12,\n" +
 	"\x06leader\x18\x04 \x01(\v2\x14.fencepost.v1.LeaderR\x06leader\x12\x17\n" +
 	"\anode_id\x18\x05 \x01(\x04R\x06nodeId\x12\x1e\n" +
-	"\vwhy_no_part\x18\x06 \x01(\tR\twhyNoPart\"O\n" +
+	"\vwhy_no_part\x18\x06 \x01(\tR\twhyNoPart\x12\x1c\n" +
+	"\tcongested\x18\a \x01(\bR\tcongested\"O\n" +
 	"\x06Leader\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +

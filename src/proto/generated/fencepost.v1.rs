@@ -23,6 +23,10 @@ pub struct ResponseHeader {
     /// In a status, a follower also says here why the cluster cannot rely on it.
     #[prost(string, tag = "6")]
     pub why_no_part: ::prost::alloc::string::String,
+    /// The node or its leader is short of CPU time, or the node holds other calls of this connection back. If the call was
+    /// slow, a client should then make fewer calls at once. Slow disks and long links do not set this field.
+    #[prost(bool, tag = "7")]
+    pub congested: bool,
 }
 /// The current leader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2046,6 +2050,10 @@ pub struct StatusResponse {
     /// renews. Empty if it can grant.
     #[prost(string, tag = "37")]
     pub why_no_grants: ::prost::alloc::string::String,
+    /// The number of calls on this connection that wait for their turn. With 0 and `in_touch`, the node has begun every
+    /// call that it has received before this one. This acknowledges an Acquire that waits, and so has no response yet.
+    #[prost(uint64, tag = "38")]
+    pub backlog: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {

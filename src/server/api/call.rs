@@ -83,7 +83,12 @@ impl CallPath {
             Err(refusal) => Err(refusal),
         };
         self.record_call(M::NAME, arrival.received_at);
-        result
+        result.map(|mut response| {
+            if let Some(header) = M::header(&mut response) {
+                header.congested = self.router.node.is_congested(arrival.origin.load());
+            }
+            response
+        })
     }
 
     /// Step 1.

@@ -33,6 +33,8 @@ pub(in crate::api) struct TurnRequest<'a> {
     pub(in crate::api) client: Option<IpAddr>,
     /// The connection in whose backlog the call counts while it waits for its turn.
     pub(in crate::api) connection: Option<&'a ConnectionLoad>,
+    /// Whether the call may join the queue of a lock.
+    pub(in crate::api) may_wait: bool,
     pub(in crate::api) priority: Priority,
     pub(in crate::api) received_at: Instant,
     pub(in crate::api) deadline: Instant,
@@ -90,7 +92,7 @@ impl Capacity {
         }
         let limit = self.limit(call.priority);
         if limit.in_use() <= limit.max() - limit.max() / RESERVE_DIVISOR {
-            let _queued = call.connection.map(ConnectionLoad::queue_call);
+            let _queued = call.connection.map(|load| load.queue_call(call.may_wait));
             let time_left = call.deadline.saturating_duration_since(clock::now());
             let wait = tokio::time::timeout((time_left / 2).min(TURN_WAIT_MAX), turn.wait());
             if Box::pin(wait).await.is_ok() {
@@ -158,6 +160,7 @@ mod tests {
             caller,
             client: None,
             connection: None,
+            may_wait: false,
             priority: Priority::Normal,
             received_at,
             deadline: received_at + timeout,

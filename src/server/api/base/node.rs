@@ -17,6 +17,7 @@ use tonic::Status;
 use super::error::{CallError, failure_status, node_stopping};
 use crate::{
     clock,
+    port::ConnectionLoad,
     raft::{ClusterContact, Leadership, RaftNode, ReadError, Role},
     store::SharedStore,
     telemetry::Metrics,
@@ -96,7 +97,14 @@ impl NodeView {
             leader,
             node_id: self.node_id,
             why_no_part: self.raft.why_no_part().unwrap_or_default(),
+            congested: false,
         }
+    }
+
+    /// Whether the caller on `connection` should make fewer calls at once, if its calls are slow.
+    pub(in crate::api) fn is_congested(&self, connection: Option<&ConnectionLoad>) -> bool {
+        connection.is_some_and(ConnectionLoad::is_held_back)
+            || self.raft.is_forwarding_overloaded(clock::now())
     }
 
     pub(in crate::api) fn current_header(&self) -> v1::ResponseHeader {

@@ -48,8 +48,9 @@ pub(in crate::api) struct Execution<'a> {
 
 /// A method of the API, which the leader executes.
 pub(in crate::api) trait Method: Declared + Send + Sync + 'static {
-    /// How long a forwarded call may take before its outcome counts as unknown.
-    const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+    /// Whether the method changes the members or the leader. A follower then waits longer for the response, also after an
+    /// election.
+    const CHANGES_CLUSTER: bool = false;
     const PRIORITY: Priority = Priority::Normal;
     type Request: ControlledRequest + Message + Default + 'static;
     type Response: Message + Default + 'static;

@@ -18,6 +18,12 @@ use crate::{
     raft::{ClusterContact, ForwardError, ForwardResult, ForwardStatus, ForwardedCall},
 };
 
+/// How long a forwarded call may take before its outcome counts as unknown.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A change of the members may wait for nodes that are slow or far behind.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+
 impl LeaderRouter {
     /// Makes one attempt. It takes a turn here, and another one at the leader.
     pub(super) async fn forward_to_leader<M: Method>(
@@ -32,14 +38,27 @@ impl LeaderRouter {
             // This node is isolated: the forwarded call would be lost, and its outcome unknown.
             return Err(ForwardedCallError::Call(CallError::NotLeader(None)));
         }
-        let deadline = call.deadline.min(now + M::FORWARD_TIMEOUT);
+        let timeout = match M::CHANGES_CLUSTER {
+            true => CHANGE_TIMEOUT,
+            false => FORWARD_TIMEOUT,
+        };
+        let deadline = call.deadline.min(now + timeout);
         let call = ForwardedCall {
             method: M::PATH.to_owned(),
             body: request.encode_to_vec().into(),
             caller: call.caller.to_owned(),
         };
         self.node.metrics().forwarded.inc();
-        match self.node.raft().forward(call, deadline).await {
+        let raft = self.node.raft();
+        // Made before the call looks for the leader, so that it misses no election.
+        let replaced = raft.leader_replaced();
+        let reply = tokio::select! {
+            biased;
+            reply = raft.forward(call, deadline) => reply,
+            // A frozen leader never answers, and the caller's other calls succeed, so the caller cannot tell.
+            () = replaced, if !M::CHANGES_CLUSTER => Err(ForwardError::Unknown("another node leads now".into())),
+        };
+        match reply {
             Ok(body) => {
                 let mut response = M::Response::decode(body).map_err(|error| {
                     let message = format!("cannot decode the leader's response: {error}");
@@ -91,6 +110,7 @@ impl LeaderRouter {
                 caller,
                 client: None,
                 connection: None,
+                may_wait: false,
                 priority,
                 received_at,
                 deadline,

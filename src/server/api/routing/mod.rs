@@ -9,7 +9,7 @@
 //! - The node was not the leader, or nothing was sent. Then nothing has happened, and this node looks for the leader again,
 //!   for at most [`LEADER_WAIT_MAX`].
 //! - It may have taken effect. The call then ends immediately with an unknown outcome: only the caller can repeat it, with
-//!   the same request id.
+//!   the same request id. That is also how a forwarded call ends if its leader is replaced and stays silent.
 //!
 //! A call is forwarded at most once in each attempt, so it cannot circle between nodes that disagree about the leader.
 
@@ -73,8 +73,8 @@ impl LeaderRouter {
         let call = TurnRequest {
             caller: context.caller,
             client: context.origin.client,
-            // A library may start thousands of waiters together, and its claims and probes must still be read.
-            connection: context.origin.load().filter(|_| waiting.is_none()),
+            connection: context.origin.load(),
+            may_wait: waiting.is_some(),
             priority,
             received_at: context.received_at,
             deadline: context.deadline,

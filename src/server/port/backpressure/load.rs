@@ -1,14 +1,14 @@
 //! What the API tells the port about the calls of a connection.
 
 use std::{
-    sync::atomic::{AtomicU64, AtomicUsize, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     task::{Context, Poll},
 };
 
 use futures_util::task::AtomicWaker;
 
 /// With this many calls that wait for their turn, more could only be refused, which takes CPU time too. The libraries
-/// have fewer calls in progress, so their renewals are still read.
+/// have fewer calls in progress at a congested node, so their renewals are still read.
 pub(super) const BACKLOG_MAX: usize = 256;
 
 /// The caller of the connections that have not made a call yet.
@@ -21,7 +21,12 @@ const SEVERAL_CALLERS: u64 = 1;
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionLoad {
     caller: AtomicU64,
+    /// The calls without a wait. Only these can stop the reads.
     backlog: AtomicUsize,
+    /// The calls with a wait. A library may start thousands together, and its claims and probes must still be read.
+    waiter_backlog: AtomicUsize,
+    /// Whether the connection has data that the port does not read yet.
+    awaits_read: AtomicBool,
     reader: AtomicWaker,
 }
 
@@ -40,9 +45,27 @@ impl ConnectionLoad {
     }
 
     /// Adds a call to the backlog. It must leave in a bounded time, and without further input.
-    pub(crate) fn queue_call(&self) -> QueuedCall<'_> {
-        self.backlog.fetch_add(1, Ordering::SeqCst);
-        QueuedCall(self)
+    pub(crate) fn queue_call(&self, may_wait: bool) -> QueuedCall<'_> {
+        let count = match may_wait {
+            true => &self.waiter_backlog,
+            false => &self.backlog,
+        };
+        count.fetch_add(1, Ordering::SeqCst);
+        QueuedCall { load: self, count }
+    }
+
+    /// The number of calls that wait for their turn.
+    pub(crate) fn backlog(&self) -> usize {
+        self.backlog.load(Ordering::Relaxed) + self.waiter_backlog.load(Ordering::Relaxed)
+    }
+
+    /// Whether calls of this connection wait for their turn, or to be read.
+    pub(crate) fn is_held_back(&self) -> bool {
+        self.backlog() > 0 || self.awaits_read.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_awaits_read(&self, awaits: bool) {
+        self.awaits_read.store(awaits, Ordering::Relaxed);
     }
 
     pub(super) fn poll_short_backlog(&self, context: &Context<'_>) -> Poll<()> {
@@ -57,12 +80,15 @@ impl ConnectionLoad {
 
 /// Counts in the backlog of its connection until it is dropped.
 #[derive(Debug)]
-pub(crate) struct QueuedCall<'a>(&'a ConnectionLoad);
+pub(crate) struct QueuedCall<'a> {
+    load: &'a ConnectionLoad,
+    count: &'a AtomicUsize,
+}
 
 impl Drop for QueuedCall<'_> {
     fn drop(&mut self) {
-        if self.0.backlog.fetch_sub(1, Ordering::SeqCst) == BACKLOG_MAX {
-            self.0.reader.wake();
+        if self.count.fetch_sub(1, Ordering::SeqCst) == BACKLOG_MAX {
+            self.load.reader.wake();
         }
     }
 }

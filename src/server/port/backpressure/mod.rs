@@ -160,12 +160,14 @@ impl ReadGate {
     ) -> Poll<Option<usize>> {
         if self.needs_request() {
             ready!(poll_data(context));
+            self.load.set_awaits_read(true);
             if self.port.0.overload.is_overloaded(clock::now()) {
                 ready!(self.load.poll_short_backlog(context));
             }
             self.requested = Some(self.port.request_read(Group::Caller(self.load.caller())));
         }
         ready!(self.poll_requested(context));
+        self.load.set_awaits_read(false);
         Poll::Ready((self.bytes_left > 0).then_some(self.bytes_left))
     }
 

@@ -90,7 +90,7 @@ async fn an_overloaded_node_does_not_read_behind_the_backlog_of_one_caller() {
         }
         let load = Arc::clone(&reads.load);
         (0..callers).for_each(|caller| load.record_caller(100 + caller));
-        let mut backlog: Vec<_> = (0..BACKLOG_MAX).map(|_| load.queue_call()).collect();
+        let mut backlog: Vec<_> = (0..BACKLOG_MAX).map(|_| load.queue_call(false)).collect();
         assert_eq!(try_read(&mut reads), Poll::Pending);
         assert_eq!(reads.requested.is_some(), is_read);
         // The reader is in another task, so that only the end of a call can wake it.

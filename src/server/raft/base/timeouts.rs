@@ -53,6 +53,11 @@ impl Timing {
         3 * self.election_max
     }
 
+    /// For the responses of a leader that has been replaced. After a transfer it is healthy, and still answers its calls.
+    pub(in crate::raft) fn last_responses_timeout(&self) -> Duration {
+        self.election_min
+    }
+
     /// For a reply that waits for the other node's disk: to a vote request, to entries, to a transfer. Sending the request
     /// again would not make the disk faster, and pings detect a broken connection sooner.
     pub(in crate::raft) fn disk_reply_timeout(&self) -> Duration {

@@ -200,6 +200,20 @@ impl RaftNode {
         network.forward(leader, call, deadline.into()).await
     }
 
+    /// Completes when the present leader has been replaced, and has had time to send its last responses.
+    pub(crate) fn leader_replaced(&self) -> impl Future<Output = ()> + use<> {
+        let id = |leadership: &Leadership| leadership.leader.as_ref().map(|leader| leader.node_id);
+        let mut leadership = self.leadership();
+        let present = id(&leadership.borrow_and_update());
+        let timeout = self.groups.local.timing().last_responses_timeout();
+        async move {
+            // It also ends if this node stops.
+            let is_replaced = |now: &Leadership| id(now).is_some() && id(now) != present;
+            drop(leadership.wait_for(is_replaced).await);
+            tokio::time::sleep(timeout).await;
+        }
+    }
+
     /// Whether this node is overloaded, once [`OverloadDetector::measure`] is running.
     pub(crate) fn overload(&self) -> &OverloadDetector {
         self.groups.network.overload()

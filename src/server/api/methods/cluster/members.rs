@@ -1,6 +1,6 @@
 //! Membership changes. Raft rejects those that would lose the quorum.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use fencepost_proto::{failure::Failure, v1};
 
@@ -14,9 +14,6 @@ use super::status::member;
 
 /// The longest DNS name, plus `:` and a port.
 const ADDRESS_CHARS_MAX: usize = 253 + 6;
-
-/// A membership change may wait for nodes that are slow or far behind.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn validate_node(node_id: u64, address: &str) -> Result<(u64, String), Failure> {
     let id = validate::node_id(node_id)?;
@@ -32,7 +29,7 @@ fn validate_node(node_id: u64, address: &str) -> Result<(u64, String), Failure> 
 pub(in crate::api) struct AddNode;
 
 impl Method for AddNode {
-    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const CHANGES_CLUSTER: bool = true;
     const PRIORITY: Priority = Priority::High;
     type Request = v1::AddNodeRequest;
     type Response = v1::AddNodeResponse;
@@ -63,7 +60,7 @@ impl Method for AddNode {
 pub(in crate::api) struct Promote;
 
 impl Method for Promote {
-    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const CHANGES_CLUSTER: bool = true;
     const PRIORITY: Priority = Priority::High;
     type Request = v1::PromoteRequest;
     type Response = v1::PromoteResponse;
@@ -94,7 +91,7 @@ impl Method for Promote {
 pub(in crate::api) struct RemoveNode;
 
 impl Method for RemoveNode {
-    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const CHANGES_CLUSTER: bool = true;
     const PRIORITY: Priority = Priority::High;
     type Request = v1::RemoveNodeRequest;
     type Response = v1::RemoveNodeResponse;
@@ -129,7 +126,7 @@ pub(in crate::api) struct ValidatedMove {
 }
 
 impl Method for UpdateNode {
-    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const CHANGES_CLUSTER: bool = true;
     const PRIORITY: Priority = Priority::High;
     type Request = v1::UpdateNodeRequest;
     type Response = v1::UpdateNodeResponse;
@@ -179,7 +176,7 @@ impl Method for UpdateNode {
 pub(in crate::api) struct ReplaceNode;
 
 impl Method for ReplaceNode {
-    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const CHANGES_CLUSTER: bool = true;
     const PRIORITY: Priority = Priority::High;
     type Request = v1::ReplaceNodeRequest;
     type Response = v1::ReplaceNodeResponse;
@@ -211,7 +208,7 @@ impl Method for ReplaceNode {
 pub(in crate::api) struct TransferLeader;
 
 impl Method for TransferLeader {
-    const FORWARD_TIMEOUT: Duration = CHANGE_TIMEOUT;
+    const CHANGES_CLUSTER: bool = true;
     const PRIORITY: Priority = Priority::High;
     type Request = v1::TransferLeaderRequest;
     type Response = v1::TransferLeaderResponse;

@@ -122,6 +122,8 @@ impl Backend {
             warnings: conditions.warnings,
             faults: conditions.faults,
             why_no_grants: self.why_no_grants().unwrap_or_default(),
+            // Only the transport knows the connection.
+            backlog: 0,
         }
     }
 

@@ -57,7 +57,11 @@ impl Api {
         let origin = CallOrigin::of(&request);
         self.path
             .authorize(&origin, STATUS, &mut request.into_inner())?;
-        let status = self.backend.status();
+        let mut status = self.backend.status();
+        status.backlog = origin.load().map_or(0, |load| load.backlog() as u64);
+        if let Some(header) = &mut status.header {
+            header.congested = self.node.is_congested(origin.load());
+        }
         self.path.record_call(STATUS, received_at);
         Ok(Response::new(status))
     }
