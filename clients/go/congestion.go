@@ -2,142 +2,135 @@ package fencepost
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
+	pb "fencepost.invalid/fencepost/fencepostv1"
 )
 
-// This file turns the results of attempts into signals for the window.
-//
-// A call can be slow because it waits in a node's queue, or because disks or links are slow. The first needs
-// a smaller window, and the second a large one. Status tells them apart: it needs no disk, so only a node
-// that is short of CPU time answers it more slowly than the fastest call on the connection.
-//
-// All times in this file count from the router's epoch.
+// This file asks a node about requests that have no response: waiters, and attempts that have timed out.
+// All its times count from the router's epoch.
 
 const (
-	// A call that takes no longer than promptCall has met no queue that matters.
-	promptCall = 250 * time.Millisecond
-	// lateCall leaves time for a claim, and for the probes of a waiter.
-	lateCall = 500 * time.Millisecond
-	// maxIdleDelay is the queueing delay above which a node counts as congested. Less may be jitter.
-	maxIdleDelay = 100 * time.Millisecond
-	// delayRefresh is the age at which a slow call measures the delay again. It is valid for twice as long.
-	delayRefresh = 2 * time.Second
-	// fastestMemory lets a connection notice that its link has become slower.
-	fastestMemory = time.Minute
+	// acceptInterval is how often a connection may ask about its waiters. Most responses come sooner.
+	acceptInterval = 10 * time.Millisecond
+	// slowAcceptInterval is for a node that is congested, or cannot accept them.
+	slowAcceptInterval = 200 * time.Millisecond
+	// backlogAcceptTime is how long a request keeps its permit at a node with a backlog, and maxAcceptTime at any node.
+	backlogAcceptTime = 500 * time.Millisecond
+	maxAcceptTime     = 2 * time.Second
 )
 
-// A delayMeter estimates the queueing delay of a connection's node, as TCP Vegas does: the duration of the
-// latest Status, minus that of the fastest call.
-type delayMeter struct {
-	isMeasuring atomic.Bool
+// congestion has what the node on a connection has last said about itself, and the requests that it has not accepted.
+type congestion struct {
+	isCongested, isLeader atomic.Bool
+	isAsking              atomic.Bool
 
-	mu                 sync.Mutex
-	fastest, fastestAt time.Duration
-	hasFastest         bool
-	latest             *delaySample // nil before the first Status
+	mu         sync.Mutex
+	unaccepted []unacceptedRequest
+	isChecking bool          // a call of checkAcceptance is scheduled
+	askAt      time.Duration // the earliest time to ask about them
 }
 
-type delaySample struct {
-	sentAt, endedAt, delay time.Duration
-	isCongested, isLeader  bool
+type unacceptedRequest struct {
+	permit *permit
+	sentAt time.Duration
 }
 
-func (m *delayMeter) noteCall(sentAt, now time.Duration) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.noteCallLocked(sentAt, now)
+func (conn *connection) noteHeader(header *pb.ResponseHeader) {
+	conn.responders.note(header.GetNodeId())
+	conn.congestion.isCongested.Store(header.GetCongested())
+	conn.congestion.isLeader.Store(isFromLeader(header))
 }
 
-func (m *delayMeter) noteCallLocked(sentAt, now time.Duration) {
-	if took := now - sentAt; !m.hasFastest || took <= m.fastest || now-m.fastestAt >= fastestMemory {
-		m.fastest, m.fastestAt, m.hasFastest = took, now, true
+func isFromLeader(header *pb.ResponseHeader) bool {
+	return header.GetNodeId() != 0 && header.GetNodeId() == header.GetLeader().GetNodeId()
+}
+
+// awaitAcceptance lets a waiter, or a request whose caller has left, keep its permit until the node has begun to process it.
+func (conn *connection) awaitAcceptance(p *permit, sentAt time.Duration) {
+	c := &conn.congestion
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.unaccepted = append(c.unaccepted, unacceptedRequest{p, sentAt}); !c.isChecking {
+		c.isChecking = true
+		time.AfterFunc(acceptInterval, conn.checkAcceptance)
 	}
 }
 
-func (m *delayMeter) noteStatus(sentAt, now time.Duration, isLeader bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.noteCallLocked(sentAt, now)
-	delay := now - sentAt - m.fastest
-	m.latest = &delaySample{sentAt, now, delay, delay > maxIdleDelay+m.fastest/4, isLeader} // A long link also has more jitter.
-}
-
-// sample returns the latest one, or nil if there is no valid one.
-func (m *delayMeter) sample(now time.Duration) *delaySample {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.latest == nil || now-m.latest.endedAt >= 2*delayRefresh {
-		return nil
+// checkAcceptance asks the node while other calls need the permits. Otherwise the probes of the waiters suffice.
+func (conn *connection) checkAcceptance() {
+	c, now := &conn.congestion, conn.router.now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unaccepted = slices.DeleteFunc(c.unaccepted, func(r unacceptedRequest) bool {
+		if now-r.sentAt >= maxAcceptTime {
+			r.permit.free()
+		}
+		return r.permit.hasLeft.Load()
+	})
+	if c.isChecking = len(c.unaccepted) > 0; !c.isChecking {
+		return
 	}
-	return m.latest
-}
-
-// timeout returns the least that an attempt should get at a node that has lately answered after a long queue.
-func (m *delayMeter) timeout(now time.Duration) time.Duration {
-	if sample := m.sample(now); sample != nil && sample.isCongested {
-		return min(slowFactor*sample.delay, maxSlowTimeout)
+	if oldest := c.unaccepted[0]; now >= max(c.askAt, oldest.sentAt+acceptInterval) && oldest.permit.window.hasQueue() {
+		conn.ask(func(*pb.StatusResponse) {})
 	}
-	return 0
+	time.AfterFunc(acceptInterval, conn.checkAcceptance)
 }
 
-// measureDelay calls Status in the background, unless it already does. Its failure means nothing: the
-// other calls notice a dead node.
-func (conn *connection) measureDelay() {
-	if conn.delay.isMeasuring.Swap(true) {
+// noteStatus frees the permits of the requests that were sent before a Status, if the node has accepted them.
+func (conn *connection) noteStatus(sentAt time.Duration, state *pb.StatusResponse) {
+	conn.noteHeader(state.Header)
+	c, now := &conn.congestion, conn.router.now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.askAt = now; !state.InTouch || state.Header.GetCongested() {
+		c.askAt += slowAcceptInterval
+	}
+	for _, r := range c.unaccepted {
+		switch {
+		case !state.InTouch, r.sentAt >= sentAt, state.Backlog > 0 && now-r.sentAt < backlogAcceptTime:
+		case r.permit.lane == laneImmediate: // A waiter that returns again and again is no progress.
+			r.permit.free()
+		default:
+			r.permit.complete(now-r.sentAt, state.Header.GetCongested())
+		}
+	}
+}
+
+// ask calls Status in the background, unless it already does. Its failure means nothing: the other calls notice
+// a dead node.
+func (conn *connection) ask(onAnswer func(*pb.StatusResponse)) {
+	if conn.congestion.isAsking.Swap(true) {
 		return
 	}
 	go func() {
-		defer conn.delay.isMeasuring.Store(false)
+		defer conn.congestion.isAsking.Store(false)
 		ctx, cancel := context.WithTimeout(conn.router.open, maxSlowTimeout)
 		defer cancel()
-		if _, err := conn.status(ctx); err != nil {
+		if state, err := conn.status(ctx); err == nil {
+			onAnswer(state)
+		} else {
 			sleep(ctx, probeInterval)
 		}
 	}()
 }
 
-// signalOfDuration judges an attempt that the node has completed, or accepted, just now.
-func (conn *connection) signalOfDuration(sentAt time.Duration, w *window) signal {
-	now := conn.router.now()
-	took := now - sentAt
-	if took <= promptCall {
-		return signalPrompt
-	}
-	if !w.isInUse() {
-		return signalDelayed // Its size makes no difference, so no Status is needed.
-	}
-	_, newestUrgent := conn.progress.newest()
-	if wasPassed := newestUrgent > now-took/4; !wasPassed {
-		sample := conn.delay.sample(now)
-		if sample == nil || now-sample.endedAt >= delayRefresh {
-			conn.measureDelay()
+// askWhetherSlow takes back the effects of a timeout if the node turns out to work. Calls through its followers
+// would make a leader slower. If the node even has CPU time to spare, commits are slow, and need a large window.
+func (c *Client) askWhetherSlow(n *node, sentAt time.Duration) {
+	r := c.router
+	timedOutAt := r.now()
+	n.currentConnection().ask(func(state *pb.StatusResponse) {
+		if !state.InTouch {
+			return
 		}
-		if sample == nil {
-			return signalDelayed
-		} else if !sample.isCongested {
-			return signalPrompt
+		n.failedAt.Store(nil)
+		if r.now()-timedOutAt < urgentTimeout && !state.Header.Congested {
+			r.latency.note(timedOutAt-sentAt, r.now())
+			c.window.open()
 		}
-	}
-	if took > lateCall {
-		return signalLate
-	}
-	return signalDelayed
-}
-
-// signalOfFailure judges an attempt that has failed after a time.
-func signalOfFailure(err error, took time.Duration) signal {
-	switch code := status.Code(err); {
-	case isOverloaded(err):
-		return signalOverloaded
-	case code == codes.DeadlineExceeded && took >= attemptTimeout: // Slow disks suffice for a shorter timeout.
-		return signalTimeout
-	case code == codes.DeadlineExceeded, code == codes.Unavailable && !isRecall(err):
-		return signalFailure
-	}
-	return signalNone
+	})
 }

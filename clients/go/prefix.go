@@ -19,7 +19,7 @@ const (
 // read makes a call that outlasts an outage until retryEnd, and at least for the timeout of the hold.
 func (h *hold) read(ctx context.Context, method string, retryEnd time.Time, send sendFunc) (response, error) {
 	deadline := deadlineIn(max(time.Until(retryEnd), h.callTimeout()))
-	return h.client.call(ctx, callOptions{method: method, deadline: deadline, lane: h.nextLane(), waiting: h.waiting}, send)
+	return h.client.call(ctx, callOptions{method: method, deadline: deadline, latest: h.latest, lane: h.nextLane(), waiting: h.waiting}, send)
 }
 
 // A listing has the grants that a read has found.

@@ -21,8 +21,6 @@ import (
 const (
 	// completionWindow is how long a completed call shows that its node is alive.
 	completionWindow = 500 * time.Millisecond
-	// slowFactor times the last gap between completions, or the last queueing delay, is how long the next may take.
-	slowFactor = 4
 	// latencyMemory is how long the duration of one call sets the timeout of the next.
 	latencyMemory = 10 * time.Second
 	// maxUrgentTimeout is the longest silence that a slow node gets for an urgent call. Others wait for the lock.
@@ -41,33 +39,13 @@ var errStalled = status.Error(codes.DeadlineExceeded, "the node did not answer i
 type progress struct {
 	mu          sync.Mutex
 	completedAt time.Duration // 0 before the first
-	// The send times of the newest completed call of new work, and of the newest urgent one.
-	newestWork, newestUrgent time.Duration
-	// A node with slow disks, or one that is short of CPU time, completes its calls in clumps. After a gap
-	// that ended at gapEndedAt, the next clump is due within allowedGap.
-	allowedGap, gapEndedAt time.Duration
+	newest      time.Duration // when the newest completed call was sent
 }
 
-// note records a completion. The duration of a call that may have waited for a lock says nothing.
-func (p *progress) note(sentAt, now time.Duration, waits, isUrgent bool) {
+func (p *progress) note(sentAt, now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	allowed := min(slowFactor*(now-max(sentAt, p.completedAt)), maxSlowTimeout)
-	if !waits && now+allowed >= p.gapEndedAt+p.allowedGap {
-		p.allowedGap, p.gapEndedAt = allowed, now
-	}
-	if p.completedAt = now; isUrgent {
-		p.newestUrgent = max(p.newestUrgent, sentAt)
-	} else {
-		p.newestWork = max(p.newestWork, sentAt)
-	}
-}
-
-// newest returns when the newest completed calls were sent.
-func (p *progress) newest() (work, urgent time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.newestWork, p.newestUrgent
+	p.completedAt, p.newest = now, max(p.newest, sentAt)
 }
 
 // isCompleting reports whether a call was completed recently, and after a time. For a timeout, that is the
@@ -76,16 +54,6 @@ func (p *progress) isCompleting(after, now time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.completedAt > max(after, now-completionWindow)
-}
-
-// isAlive also allows for clumps. It does not for a waiter, which must reach another node in time.
-func (p *progress) isAlive(after, now time.Duration, waits bool) bool {
-	if p.isCompleting(after, now) {
-		return true
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return !waits && p.allowedGap > completionWindow && now < p.gapEndedAt+p.allowedGap
 }
 
 // A timing has the times of an attempt whose timer the completions of other calls restart.
@@ -101,19 +69,17 @@ type timing struct {
 func (p *progress) expiry(t timing) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	restartedAt, clumpDue := max(t.sentAt, p.completedAt), p.gapEndedAt+p.allowedGap
-	if t.isUrgent {
-		clumpDue = min(clumpDue, restartedAt+maxUrgentTimeout)
-	}
-	return min(max(restartedAt+t.timeout, clumpDue), t.sentAt+t.limit)
+	return min(max(t.sentAt, p.completedAt)+t.timeout, t.sentAt+t.limit)
 }
 
 // isStuck reports whether calls that were sent well after an attempt have overtaken it, which RACK takes for
 // a loss in TCP. Behind a load balancer, its node may then be dead. A claim or a release cannot wait until a
 // load balancer has been noticed.
 func (conn *connection) isStuck(t timing) bool {
-	work, urgent := conn.progress.newest()
-	return max(work, urgent) > t.sentAt+t.timeout/2 && (t.isUrgent || conn.responders.areSeveral())
+	p := &conn.progress
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.newest > t.sentAt+t.timeout/2 && (t.isUrgent || conn.responders.areSeveral())
 }
 
 // announcedDeadline gives the node a deadline. Unlike [context.WithDeadline], it costs no second timer.
@@ -150,8 +116,8 @@ func (conn *connection) sendWhileAlive(ctx context.Context, t timing, send sendF
 // A latency is the duration of a client's latest completed call without a wait. Slow commits make every node slow.
 type latency struct{ took, endedAt atomic.Int64 }
 
-func (l *latency) note(sentAt, now time.Duration) {
-	l.took.Store(int64(now - sentAt))
+func (l *latency) note(took, now time.Duration) {
+	l.took.Store(int64(took))
 	l.endedAt.Store(int64(now))
 }
 
@@ -160,7 +126,7 @@ func (l *latency) timeout(now time.Duration) time.Duration {
 	if now-time.Duration(l.endedAt.Load()) >= latencyMemory {
 		return 0
 	}
-	return min(time.Duration(l.took.Load())*3/2, maxSlowTimeout)
+	return min(2*time.Duration(l.took.Load()), maxSlowTimeout)
 }
 
 // responders notices that different nodes answer on one connection, as they do behind a load balancer.

@@ -65,7 +65,7 @@ func (f *fake) retryDelay(method string) time.Duration {
 
 func TestTimeoutOfNewWorkFollowsTheLastCall(t *testing.T) {
 	for _, c := range []struct{ gap, pause, want time.Duration }{
-		{100 * ms, 0, 1000 * ms}, {600 * ms, 0, 2400 * ms}, {900 * ms, latencyMemory - ms, 1350 * ms}, {900 * ms, latencyMemory, 1000 * ms},
+		{100 * ms, 0, 1000 * ms}, {600 * ms, 0, 1200 * ms}, {900 * ms, latencyMemory - ms, 1800 * ms}, {900 * ms, latencyMemory, 1000 * ms},
 	} {
 		simulate(t, on("Inspect", func(e *exchange) { e.delay(map[int]time.Duration{1: c.gap, 2: time.Hour}[e.number]) }), func(f *fake) {
 			equal(f, f.inspectCode(), codes.OK)
@@ -77,17 +77,17 @@ func TestTimeoutOfNewWorkFollowsTheLastCall(t *testing.T) {
 }
 
 func TestUrgentCallsLeaveANodeThatWasSlowAndIsDead(t *testing.T) {
-	for method, want := range map[string]time.Duration{"Renew": testTTL / 6, "Release": 2 * attemptTimeout} {
+	for method, want := range map[string]time.Duration{"Renew": testTTL / 6, "Release": 1800 * ms} {
 		simulate(t, func(e *exchange) {
-			if hangFirst(method)(e); e.method == "Acquire" || e.method == "Renew" && method != "Renew" {
+			if hangFirst(method)(e); e.method == "Acquire" {
 				e.delay(450 * ms)
-			} else if e.method == "Inspect" {
+			} else if e.method == "Inspect" || e.method == "Renew" && method != "Renew" {
 				e.delay(900 * ms)
 			}
 		}, func(f *fake) {
 			f.wantError(f.run(func(context.Context, *Lease) error {
 				equal(f, f.inspectCode(), codes.OK)
-				time.Sleep(300 * ms)
+				time.Sleep(600 * ms)
 				return nil
 			}), nil)
 			between(f, f.retryDelay(method), want, want+minPause)
@@ -137,7 +137,7 @@ func TestStuckNewWorkIsRepeatedAtANodeThatCompletesOtherCalls(t *testing.T) {
 			f.wantNodesOf("Inspect", 1, 1)
 			between(f, f.retryDelay("Inspect"), want, want+minPause)
 			equal(f, f.dials.Load(), 3)
-			equal(f, f.windowSize(), maxWindow)
+			equal(f, f.windowSize(), openWindow)
 		})
 	}
 }
@@ -173,11 +173,13 @@ func TestConcurrentCallsReportThatThereIsNoLeader(t *testing.T) {
 	})
 }
 
-func TestCallsReturnToALeaderThatAnswersLate(t *testing.T) {
-	for delay, want := range map[time.Duration]int{0: 2, 300 * ms: 1} {
+func TestCallsReturnToALeaderThatIsOnlySlow(t *testing.T) {
+	for isInTouch, want := range map[bool]int{false: 2, true: 1} {
 		simulate(t, func(e *exchange) {
+			e.asLeader()
 			if hangFirst("Inspect")(e); e.method == "Status" && e.at > 0 {
-				e.delay(delay)
+				e.response.(*pb.StatusResponse).InTouch = isInTouch
+				e.delay(300 * ms)
 			}
 		}, func(f *fake) {
 			for range 3 {
@@ -283,7 +285,8 @@ func TestWaiterStaysAtALeaderThatAnswersItsProbesLate(t *testing.T) {
 		if e.is("Acquire", 1) {
 			e.delay(8 * time.Second)
 		} else if e.method == "Status" && e.at > 0 {
-			e.header.NodeId, e.header.Leader.NodeId = uint64(e.node), 1
+			e.asLeader()
+			e.header.Congested = true
 			e.delay(min(e.at/2, 1500*ms))
 		}
 	}, func(f *fake) {
@@ -303,6 +306,7 @@ func TestLateProbeBeforeAFreezeCostsNoPositionAndNoGrant(t *testing.T) {
 				e.delay(frozenAt - e.at)
 				e.grantFromQueue()
 			case e.method == "Status" && e.node == 1 && e.at >= 3*time.Second:
+				e.header.Congested = true
 				e.delay(frozenAt - ms - e.at)
 			}
 		}, func(f *fake) {

@@ -143,7 +143,7 @@ func (r *renewer) renew(batch []*Lease, timeout time.Duration) {
 	options := callOptions{
 		deadline: deadlineIn(min(batch[0].ttl, 2*maxAttemptTimeout)),
 		timeout:  timeout,
-		lane:     laneNone,
+		lane:     laneRenewal,
 		retry: func(err error) bool {
 			for _, lease := range batch {
 				lease.recordFailure(err)

@@ -46,7 +46,6 @@ type router struct {
 	answers     atomic.Uint64        // counts the responses that have chosen or confirmed current
 	failedAt    recent               // the last failure, unless a node has answered since
 	searching   atomic.Bool
-	budget      retryBudget
 	latency     latency
 
 	// open ends after the last release, which may still need a lookup.
@@ -88,7 +87,7 @@ func (r *router) answered(from, n *node, header *pb.ResponseHeader) {
 		switch i := slices.IndexFunc(leaders, (*node).isPreferable); {
 		case i >= 0:
 			n, leader = leaders[i], leaders[i]
-		case header.NodeId != 0 && header.NodeId == header.Leader.GetNodeId(): // n is an alias of the leader, or a proxy.
+		case isFromLeader(header): // n is an alias of the leader, or a proxy.
 		case len(leaders) > 0:
 			leader = leaders[0]
 		default:
@@ -152,14 +151,6 @@ func (r *router) mayBeReused(n *node) bool {
 // isCompleting reports whether any node has completed a call recently, and after a time.
 func (r *router) isCompleting(after time.Duration) bool {
 	return slices.ContainsFunc(r.nodes(), func(n *node) bool { return n.isCompleting(after) })
-}
-
-// slowTimeout returns the longest of any node.
-func (r *router) slowTimeout() (timeout time.Duration) {
-	for _, n := range r.nodes() {
-		timeout = max(timeout, n.slowTimeout())
-	}
-	return timeout
 }
 
 // suspect checks all connections that have been silent since a time. A NAT forgets them together,

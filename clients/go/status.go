@@ -40,9 +40,6 @@ func isRecall(err error) bool {
 
 func isOverloaded(err error) bool { return errorInfo(err).GetReason() == "OVERLOADED" }
 
-// isBusy reports whether too much load can be the cause of err.
-func isBusy(err error) bool { return status.Code(err) == codes.DeadlineExceeded || isOverloaded(err) }
-
 func isRetryable(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded:

@@ -4,20 +4,35 @@ import (
 	"cmp"
 	"container/list"
 	"context"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
-	// maxAttempts is how many attempts of new work may be in progress, and how many of cleanup. That fills
-	// the batches of a node, which still answers a renewal behind them in time.
-	maxAttempts = 128
-	maxWindow   = 2 * maxAttempts
-	minWindow   = 4
-	// congestionMemory is how long the window stays small if the client has too few calls to grow it.
-	congestionMemory = 10 * time.Second
+	// nearLimit is how many attempts of new work may be in progress at a cluster within nearLatency, and how many
+	// of cleanup. That fills the batches of a node, which still answers a renewal behind them in time.
+	nearLimit   = 128
+	nearLatency = 10 * time.Millisecond
+	// farLimit is the most at any distance.
+	farLimit = 1024
+
+	minWindow  = 4
+	openWindow = math.MaxInt32
+	// maxQueueingDelay is how much longer than the fastest one a call may take at a congested node.
+	maxQueueingDelay = 500 * time.Millisecond
+	// failurePause is how long a failed attempt keeps its room, so that quick failures cause few retries.
+	failurePause = 100 * time.Millisecond
+	// failureMemory is how long a client without calls keeps a small window.
+	failureMemory = 10 * time.Second
 )
+
+var errTooLate = status.Error(codes.Unavailable, "the request has waited behind other calls of this client for longer than "+
+	"its minimum hold, so it could repeat a job that has finished elsewhere; start fewer holds at once")
 
 // A lane says in which order the window admits an attempt.
 type lane int
@@ -27,66 +42,52 @@ const (
 	laneBegun                 // retries and further calls of new work, so that work that has begun also ends
 	laneCleanup               // takes room from new work, but never waits behind it
 	laneImmediate             // takes room too, but never waits, because a grant or a position is at stake
-	laneNone                  // regular renewals, which bypass the window
-)
-
-// A signal is what the end of an attempt says about the cluster.
-type signal int
-
-const (
-	signalNone       signal = iota
-	signalPrompt            // completed without a long queue: the window grows
-	signalDelayed           // completed, but more calls might lengthen a queue
-	signalLate              // completed after a long queue: the window shrinks
-	signalOverloaded        // refused: the window shrinks
-	signalFailure           // the node is unavailable
-	signalTimeout           // the node has gone silent: the window collapses
+	laneRenewal               // regular renewals, which bypass the window
 )
 
 // A window is a congestion window, as in TCP. It keeps the calls that a cluster cannot serve yet in the
 // client, where they cost the nodes nothing, cannot time out, and delay no renewal. Without it, the
 // retries of those calls would keep the cluster overloaded after the cause has gone.
 //
-// It starts at its maximum, so that it costs a healthy cluster no round trip. While it is full, it can double
-// or halve in one round trip.
+// It is open until a node fails or reports congestion, so that it costs a healthy cluster no round trip. Then it can
+// double or halve in one round trip, and it opens again once no call waits for it.
 type window struct {
-	// hasScout is set while one call repeats its timeouts without waiting for the window. Its backoff finds
-	// the next node, or the timeout that a slow cluster needs. Calls that take turns would be too slow at that.
-	hasScout atomic.Bool
-
 	mu           sync.Mutex
-	size         float64       // from minWindow to maxWindow
-	permits      [laneNone]int // those of this generation that are in use
-	generation   int           // counts the collapses
+	size         float64          // at least minWindow
+	fastest      time.Duration    // of the attempts that were completed without congestion; 0 before the first
+	permits      [laneRenewal]int // those of this generation that are in use
+	generation   int              // counts the collapses
 	queues       [laneImmediate]list.List
 	failure      error     // of the last attempt, if none has completed since
 	progressAt   time.Time // when the last attempt completed
-	admittedAt   time.Time // the last time in a lane that can wait
-	shrunkAt     time.Time
+	admittedAt   time.Time
 	isPersisting bool // a call of persist is scheduled
 }
 
 // A permit is the right to one attempt. The mutex of the window guards its fields until it is admitted.
+// It leaves the window only once, so the result of a waiter that the node has accepted earlier changes nothing.
 type permit struct {
 	window     *window
 	lane       lane
 	generation int
-	// inOutage means that the attempt begins after a failure, with no completion since.
-	inOutage bool
-	admitted chan struct{} // nil if it did not wait
-	hasLeft  atomic.Bool
+	admitted   chan struct{} // nil if it did not wait
+	hasLeft    atomic.Bool
 }
 
-func newWindow() *window { return &window{size: maxWindow} }
+func newWindow() *window { return &window{size: openWindow} }
 
-// enter waits for a permit. It postpones the deadline, if there is one, for as long as the attempts
-// ahead make progress. If the time ends first, it returns the failure of those attempts.
-func (w *window) enter(ctx context.Context, lane lane, deadline *time.Time) (*permit, error) {
+// isPast is false for the zero time.
+func isPast(t time.Time) bool { return !t.IsZero() && !time.Now().Before(t) }
+
+// enter waits for a permit. It postpones the deadline, if there is one, for as long as the attempts ahead make
+// progress. If the deadline or the time latest comes first, it returns the reason.
+func (w *window) enter(ctx context.Context, lane lane, deadline *time.Time, latest time.Time) (*permit, error) {
 	p := &permit{window: w, lane: lane}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.size < maxWindow && !w.hasQueueLocked() && time.Since(w.shrunkAt) >= congestionMemory {
-		w.size = maxWindow
+	if w.size < openWindow && time.Since(w.admittedAt) >= failureMemory {
+		w.size, w.failure = openWindow, nil
+		w.admitQueuedLocked()
 	}
 	if w.hasRoomLocked(lane) { // Then no call waits in this lane.
 		w.admitLocked(p)
@@ -98,7 +99,8 @@ func (w *window) enter(ctx context.Context, lane lane, deadline *time.Time) (*pe
 		w.isPersisting = true
 		time.AfterFunc(attemptTimeout, w.persist)
 	}
-	for countedUntil := time.Now(); ; {
+	enteredAt := time.Now()
+	for countedUntil := enteredAt; ; {
 		left := never
 		if deadline != nil {
 			if w.progressAt.After(countedUntil) {
@@ -106,11 +108,17 @@ func (w *window) enter(ctx context.Context, lane lane, deadline *time.Time) (*pe
 			}
 			left = time.Until(*deadline)
 		}
+		if !latest.IsZero() {
+			left = min(left, time.Until(latest))
+		}
 		if await(ctx, p.admitted, 0) {
 			return p, nil
 		}
 		if left <= 0 || ctx.Err() != nil {
 			w.queues[lane].Remove(position)
+			if w.failure == nil && countedUntil != enteredAt && isPast(latest) {
+				return nil, errTooLate
+			}
 			return nil, cmp.Or(w.failure, errNoAnswer)
 		}
 		w.mu.Unlock()
@@ -119,26 +127,28 @@ func (w *window) enter(ctx context.Context, lane lane, deadline *time.Time) (*pe
 	}
 }
 
+// limitLocked grows with the distance, because most attempts of a distant client are on their way, and not at the node.
+func (w *window) limitLocked() int {
+	return min(nearLimit*max(int(w.fastest/nearLatency), 1), farLimit)
+}
+
 func (w *window) hasRoomLocked(lane lane) bool {
 	switch lane {
 	case laneImmediate:
 		return true
 	case laneCleanup:
-		return w.permits[laneCleanup] < min(int(w.size), maxAttempts)
+		return w.permits[laneCleanup] < min(int(w.size), w.limitLocked())
 	}
-	return w.inUseLocked() < int(w.size) && w.newWorkLocked() < maxAttempts
+	return w.inUseLocked() < int(w.size) && w.permits[laneNew]+w.permits[laneBegun] < w.limitLocked()
 }
 
-func (w *window) newWorkLocked() int { return w.permits[laneNew] + w.permits[laneBegun] }
-
 func (w *window) inUseLocked() int {
-	return w.newWorkLocked() + w.permits[laneCleanup] + w.permits[laneImmediate]
+	return w.permits[laneNew] + w.permits[laneBegun] + w.permits[laneCleanup] + w.permits[laneImmediate]
 }
 
 func (w *window) admitLocked(p *permit) {
 	w.permits[p.lane]++
-	p.generation, p.inOutage = w.generation, w.failure != nil
-	if p.lane != laneImmediate {
+	if p.generation = w.generation; p.lane != laneImmediate {
 		w.admittedAt = time.Now()
 	}
 	if p.admitted != nil {
@@ -149,6 +159,14 @@ func (w *window) admitLocked(p *permit) {
 func (w *window) admitFirstLocked(lane lane) {
 	queue := &w.queues[lane]
 	w.admitLocked(queue.Remove(queue.Front()).(*permit))
+}
+
+func (w *window) admitQueuedLocked() {
+	for lane := laneCleanup; lane >= laneNew; lane-- {
+		for w.queues[lane].Len() > 0 && w.hasRoomLocked(lane) {
+			w.admitFirstLocked(lane)
+		}
+	}
 }
 
 // persist admits one attempt of each lane if the window has admitted none for a second, like the persist
@@ -178,67 +196,92 @@ func (w *window) hasQueue() bool {
 	return w.hasQueueLocked()
 }
 
-// isInUse reports whether the client has more calls than the smallest window admits.
-func (w *window) isInUse() bool {
+// isInOutage reports whether an attempt has failed, and none has completed since.
+func (w *window) isInOutage() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.inUseLocked() > minWindow || w.hasQueueLocked()
+	return w.failure != nil && !isOverloaded(w.failure)
 }
 
-// leave frees the room of an attempt, and adjusts the window. A permit leaves only once, so the
-// result of a waiter that the node has accepted earlier changes nothing.
-func (p *permit) leave(s signal, failure error) {
-	if p.hasLeft.Swap(true) {
+// open leaves only the limits of the lanes.
+func (w *window) open() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.size = openWindow
+	w.admitQueuedLocked()
+}
+
+// shrinkLocked starts from the part of the window that is in use, because only that has caused the queue.
+func (w *window) shrinkLocked() {
+	w.size = max(min(w.size, float64(2*w.inUseLocked()))-0.5, minWindow)
+}
+
+// complete ends an attempt that the node has completed, or accepted, after a time.
+func (p *permit) complete(took time.Duration, isCongested bool) {
+	p.leave(0, func(w *window) {
+		w.failure, w.progressAt = nil, time.Now()
+		if !isCongested {
+			w.fastest = max(min(cmp.Or(w.fastest, took), took), 1)
+		}
+		switch {
+		case p.generation != w.generation:
+		case isCongested && took > w.fastest+maxQueueingDelay:
+			w.shrinkLocked()
+		case isCongested && p.lane >= laneCleanup: // It has passed the node's queue of new work.
+		case w.hasQueueLocked():
+			w.size = min(w.size+1, openWindow)
+		default:
+			w.size = openWindow
+		}
+	})
+}
+
+// fail ends an attempt that has failed after a time, at a node that completes no other calls.
+func (p *permit) fail(took time.Duration, err error) {
+	code := status.Code(err)
+	if !isOverloaded(err) && code != codes.DeadlineExceeded && (code != codes.Unavailable || isRecall(err)) {
+		p.free()
+		return
+	}
+	p.leave(failurePause, func(w *window) {
+		switch w.failure = err; {
+		case p.generation != w.generation:
+		case code == codes.DeadlineExceeded && took >= attemptTimeout && w.size > minWindow:
+			// The other attempts in progress count as lost. At a dead node, they would delay the failover.
+			w.size, w.permits = minWindow, [laneRenewal]int{}
+			w.generation++
+		default:
+			w.shrinkLocked()
+		}
+	})
+}
+
+// free ends an attempt that says nothing about the cluster.
+func (p *permit) free() { p.leave(0, func(*window) {}) }
+
+// leave adjusts the window, and frees the room of the attempt after a pause. A nil permit does nothing.
+func (p *permit) leave(pause time.Duration, adjust func(*window)) {
+	if p == nil || p.hasLeft.Swap(true) {
 		return
 	}
 	w := p.window
 	w.mu.Lock()
-	defer w.mu.Unlock()
-	switch s {
-	case signalPrompt, signalDelayed, signalLate:
-		w.failure, w.progressAt = nil, time.Now()
-	case signalFailure, signalTimeout:
-		w.failure = failure
-	}
-	if p.generation == w.generation {
-		inUse := w.inUseLocked()
-		w.permits[p.lane]--
-		// Urgent calls pass the node's queue, so they say nothing about the new work in it.
-		if s != signalPrompt || p.lane < laneCleanup || w.newWorkLocked() == 0 {
-			w.adjustLocked(s, inUse)
-		}
-	}
+	adjust(w)
 	w.admitQueuedLocked()
+	w.mu.Unlock()
+	if pause == 0 {
+		p.vacate()
+	} else {
+		time.AfterFunc(pause, p.vacate)
+	}
 }
 
-// open restores the largest size, for the last releases of a client.
-func (w *window) open() {
+func (p *permit) vacate() {
+	w := p.window
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.size = maxWindow
-	w.admitQueuedLocked()
-}
-
-func (w *window) admitQueuedLocked() {
-	for lane := laneCleanup; lane >= laneNew; lane-- {
-		for w.queues[lane].Len() > 0 && w.hasRoomLocked(lane) {
-			w.admitFirstLocked(lane)
-		}
-	}
-}
-
-func (w *window) adjustLocked(s signal, inUse int) {
-	switch s {
-	case signalPrompt:
-		w.size = min(w.size+1, maxWindow)
-	case signalLate, signalOverloaded:
-		// Only the part of the window that is in use has caused the queue.
-		w.size, w.shrunkAt = max(min(w.size, float64(2*inUse))-0.5, minWindow), time.Now()
-	case signalTimeout:
-		if w.shrunkAt = time.Now(); w.size > minWindow {
-			// The other attempts in progress count as lost. At a dead node, they would delay the failover.
-			w.size, w.permits = minWindow, [laneNone]int{}
-			w.generation++
-		}
+	if p.generation == w.generation {
+		w.permits[p.lane]--
+		w.admitQueuedLocked()
 	}
 }

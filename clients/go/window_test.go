@@ -5,6 +5,7 @@ package fencepost
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,9 +23,16 @@ func (f *fake) windowSize() int {
 }
 
 func (f *fake) collapseWindow() {
-	p, _ := f.window.enter(f.Context(), laneNew, nil)
-	p.leave(signalTimeout, nil)
+	f.takePermit().fail(attemptTimeout, errStalled)
 }
+
+func (f *fake) takePermit() *permit {
+	p, _ := f.window.enter(f.Context(), laneNew, nil, time.Time{})
+	return p
+}
+
+// asLeader lets node 1 say that it leads.
+func (e *exchange) asLeader() { e.header.NodeId, e.header.Leader.NodeId = uint64(e.node), 1 }
 
 // holdTogether takes different locks, and returns when all holds have succeeded.
 func (f *fake) holdTogether(count int, options ...Option) {
@@ -50,6 +58,7 @@ func TestBurstAtASlowNodeRepeatsNoCallAndKeepsItsQueueShort(t *testing.T) {
 		var longest atomic.Int64
 		simulate(t, func(e *exchange) {
 			sentAt := time.Now()
+			e.header.Congested = true
 			if serve(e); e.at > 20*time.Second && time.Since(sentAt) > time.Duration(longest.Load()) {
 				longest.Store(int64(time.Since(sentAt)))
 			}
@@ -57,7 +66,7 @@ func TestBurstAtASlowNodeRepeatsNoCallAndKeepsItsQueueShort(t *testing.T) {
 			f.holdTogether(1000, WithWait(wait))
 			equal(f, len(f.calls("Acquire")), 1000)
 			equal(f, len(f.calls("Release")), 1000)
-			between(f, time.Duration(longest.Load()), promptCall, attemptTimeout)
+			between(f, time.Duration(longest.Load()), maxQueueingDelay/2, attemptTimeout)
 			between(f, f.elapsed(), 30*time.Second, 32*time.Second)
 		})
 	}
@@ -82,7 +91,7 @@ func TestFrozenClusterGetsFewCalls(t *testing.T) {
 					firstAttempts++
 				}
 			}
-			between(f, firstAttempts, 1, maxAttempts+10)
+			between(f, firstAttempts, 1, nearLimit+10)
 		})
 	}
 }
@@ -98,8 +107,8 @@ func TestWindowStaysLargeOnSlowDisks(t *testing.T) {
 			if time.Sleep(ms); isCollapsed {
 				f.collapseWindow()
 			}
-			f.holdTogether(20 * maxAttempts)
-			equal(f, len(f.calls("Acquire")), 10+20*maxAttempts)
+			f.holdTogether(20 * nearLimit)
+			equal(f, len(f.calls("Acquire")), 10+20*nearLimit)
 			// At best, a round of 800 ms for each 128 holds, and one for the last releases.
 			between(f, f.elapsed(), 21*800*ms, 29*800*ms)
 		})
@@ -118,7 +127,7 @@ func TestBatchCompletesIfEveryCallTakesLongerThanItsFirstTimeout(t *testing.T) {
 
 func TestHealthyBurstNeedsNoSlowStart(t *testing.T) {
 	simulate(t, on("Inspect", func(e *exchange) { e.delay(10 * ms) }), func(f *fake) {
-		f.inspectTogether(maxAttempts)
+		f.inspectTogether(nearLimit)
 		equal(f, f.elapsed(), 10*ms)
 	})
 }
@@ -143,7 +152,7 @@ func TestLongAttemptsBlockTheWindowForOnlyASecond(t *testing.T) {
 	simulate(t, nil, func(f *fake) {
 		f.collapseWindow()
 		for range minWindow {
-			f.window.enter(f.Context(), laneImmediate, nil)
+			f.takePermit()
 		}
 		f.holdTogether(1)
 		equal(f, f.elapsed(), attemptTimeout)
@@ -153,7 +162,7 @@ func TestLongAttemptsBlockTheWindowForOnlyASecond(t *testing.T) {
 func TestReleaseAndSecondCallPassABacklogOfNewHolds(t *testing.T) {
 	simulate(t, func(e *exchange) { e.delay(100 * ms) }, func(f *fake) {
 		f.collapseWindow()
-		time.AfterFunc(ms+100*ms, func() { f.inspectTogether(2000) })
+		time.AfterFunc(ms+100*ms, func() { f.inspectTogether(20_000) })
 		f.wantError(f.HoldSlot(f.Context(), "s", 1, noWork), nil)
 		between(f, f.elapsed(), 400*ms, 700*ms)
 	})
@@ -227,23 +236,189 @@ func TestSteadyLoadKeepsUpWhenCommitsBecomeSlowerThanTheTimeout(t *testing.T) {
 	})
 }
 
-func TestSlowerLinkIsNoCongestion(t *testing.T) {
-	var extra atomic.Int64
-	setup{latency: func() time.Duration { return 2*ms + time.Duration(extra.Load()) }}.simulate(t, slowDisks(300*ms), func(f *fake) {
+func TestLimitGrowsWithTheLatency(t *testing.T) {
+	for latency, rounds := range map[time.Duration]time.Duration{5 * ms: 16, 40 * ms: 4, 500 * ms: 2} {
+		simulate(t, on("Inspect", func(e *exchange) { e.delay(latency) }), func(f *fake) {
+			f.inspectTogether(1)
+			f.inspectTogether(2 * farLimit)
+			equal(f, f.elapsed(), (1+rounds)*latency)
+		})
+	}
+}
+
+func TestOneStallDoesNotSlowADistantClientsNextBurst(t *testing.T) {
+	setup{latency: func() time.Duration { return 200 * ms }}.simulate(t, func(e *exchange) {
+		if e.at > 5*time.Second && e.at < 6500*ms {
+			e.delay(6500*ms - e.at)
+		}
+	}, func(f *fake) {
 		f.holdTogether(1)
-		extra.Store(int64(80 * ms))
-		f.holdTogether(1000)
-		between(f, f.elapsed(), 5*time.Second, 8*time.Second)
+		time.Sleep(5*time.Second - f.elapsed())
+		f.holdTogether(1)
+		time.Sleep(5 * time.Second)
+		began := f.elapsed()
+		f.holdTogether(100)
+		equal(f, f.elapsed()-began, 400*ms)
 	})
 }
 
-func TestQuietClientForgetsACollapse(t *testing.T) {
+func TestWaitersDoNotDelayAFreeLock(t *testing.T) {
+	for _, roundTrip := range []time.Duration{2 * ms, 200 * ms} {
+		setup{latency: func() time.Duration { return roundTrip }}.simulate(t, on("Acquire", func(e *exchange) {
+			if e.acquire().Resource == "busy" {
+				e.hang()
+			}
+		}), func(f *fake) {
+			f.holdTogether(1)
+			for range 1000 {
+				go f.Hold(f.Context(), "busy", f.mustNotRun, WithWait(time.Hour))
+			}
+			time.Sleep(ms)
+			began := f.elapsed()
+			f.holdTogether(1, WithWait(time.Minute))
+			between(f, f.elapsed()-began, 2*roundTrip, 2*roundTrip+200*ms)
+		})
+	}
+}
+
+func TestWaitersKeepTheirPermitsAtANodeWithABacklog(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if state, ok := e.response.(*pb.StatusResponse); ok {
+			state.Backlog, e.header.Congested = 100, true
+		} else if e.method == "Acquire" {
+			e.hang()
+		}
+	}, func(f *fake) {
+		for range 1000 {
+			go f.Hold(f.Context(), "busy", f.mustNotRun, WithWait(time.Hour))
+		}
+		time.Sleep(backlogAcceptTime - ms)
+		equal(f, len(f.calls("Acquire")), nearLimit)
+		between(f, len(f.calls("Status")), 4, 7)
+	})
+}
+
+func TestWaiterPostponesNoTimeoutInAnOutage(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if state, ok := e.response.(*pb.StatusResponse); ok {
+			state.InTouch = false
+		} else if e.delay(900 * ms); e.err == nil {
+			e.failFor("NO_LEADER", codes.Unavailable, map[string]string{"effect": "none"})
+		}
+	}, func(f *fake) {
+		f.keepCalling(5*time.Second, func() { go f.Hold(f.Context(), "busy", f.mustNotRun, WithWait(time.Hour)) })
+		var group sync.WaitGroup
+		for n := range 1000 {
+			group.Go(func() {
+				equal(f, IsTemporary(f.Hold(f.Context(), fmt.Sprint("job/", n), f.mustNotRun, WithTimeout(3*time.Second))), true)
+			})
+		}
+		group.Wait()
+		between(f, f.elapsed(), 3*time.Second, 3*time.Second+cancelGrace)
+	})
+}
+
+func TestBatchKeepsItsWindowIfTheDisksTurnSlowerThanTheTimeout(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.asLeader(); e.at > 0 {
+			slowDisks(1200 * ms)(e)
+		}
+	}, func(f *fake) {
+		f.holdTogether(1)
+		time.Sleep(ms)
+		f.holdTogether(500)
+		between(f, f.elapsed(), 0, 30*time.Second)
+	})
+}
+
+func TestScheduledJobPassesABatch(t *testing.T) {
+	simulate(t, serveInOrder(15*ms), func(f *fake) {
+		go f.inspectTogether(5000)
+		time.Sleep(time.Second)
+		f.wantError(f.run(noWork, WithAtLeast(time.Minute)), nil)
+		between(f, f.elapsed(), time.Second, 8*time.Second)
+	})
+}
+
+func TestScheduledJobIsNotSentAfterItsMinimum(t *testing.T) {
+	for minimum, latest := range map[time.Duration]time.Duration{time.Second: 10 * time.Second, 30 * time.Second: 30 * time.Second} {
+		simulate(t, func(e *exchange) {
+			if e.method == "Acquire" && e.number > 1 {
+				e.delay(900 * ms)
+			}
+		}, func(f *fake) {
+			f.holdTogether(1)
+			var group sync.WaitGroup
+			var unsent atomic.Int64
+			for n := range 5000 {
+				group.Go(func() {
+					if err := f.Hold(f.Context(), fmt.Sprint("job/", n), noWork, WithAtLeast(minimum)); err != nil {
+						equal(f, IsTemporary(err), true)
+						if strings.HasSuffix(err.Error(), "start fewer holds at once") {
+							unsent.Add(1)
+						}
+					}
+				})
+			}
+			group.Wait()
+			between(f, f.last("Acquire").at, latest-time.Second, latest)
+			equal(f, int(unsent.Load()), 5001-len(f.calls("Acquire")))
+		})
+	}
+}
+
+func TestOnlyTheFirstRequestOfAScheduledJobHasALatestTime(t *testing.T) {
+	simulate(t, on("Acquire", func(e *exchange) {
+		if e.delay(900 * ms); e.acquire().Resource == "leader" && e.at < time.Minute {
+			e.recall()
+		}
+	}), func(f *fake) {
+		var names []string
+		for n := range 20 {
+			names = append(names, fmt.Sprint("job/", n))
+		}
+		f.wantError(f.HoldAll(f.Context(), names, func(context.Context, *Group) error { return nil }, WithAtLeast(time.Second)), nil)
+		f.wantError(f.Lead(f.Context(), "leader", noWork, WithAtLeast(time.Second)), nil)
+		equal(f, len(f.calls("Withdraw")), 0)
+	})
+}
+
+func TestQuietClientForgetsAnOutage(t *testing.T) {
 	simulate(t, on("Inspect", func(e *exchange) { e.delay(300 * ms) }), func(f *fake) {
 		f.collapseWindow()
-		time.Sleep(congestionMemory)
-		f.inspectTogether(maxAttempts)
-		equal(f, f.elapsed(), congestionMemory+300*ms)
+		time.Sleep(failureMemory)
+		f.inspectTogether(nearLimit)
+		equal(f, f.elapsed(), failureMemory+300*ms)
 	})
+}
+
+func TestCallersThatGiveUpCannotFloodANodeWithABacklog(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if state, ok := e.response.(*pb.StatusResponse); ok {
+			state.Backlog, e.header.Congested = 100, true
+		} else {
+			e.hang()
+		}
+	}, func(f *fake) {
+		for range 5000 {
+			ctx, cancel := context.WithTimeout(f.Context(), 50*ms)
+			defer cancel()
+			go f.Inspect(ctx, "r")
+			time.Sleep(ms)
+		}
+		between(f, len(f.calls("Inspect")), nearLimit, 5*nearLimit)
+	})
+}
+
+func TestFailuresAreRetriedAtThePaceOfTheWindow(t *testing.T) {
+	refuse := func(e *exchange) { e.fail(codes.Unavailable, nil) }
+	for _, fail := range []func(*exchange){(*exchange).overload, refuse} {
+		simulate(t, on("Inspect", fail), func(f *fake) {
+			f.inspectTogether(1000)
+			between(f, len(f.calls("Inspect")), 400, 1000)
+			equal(f, f.elapsed(), 10*time.Second)
+		})
+	}
 }
 
 func TestCloseReleasesAllLeasesDespiteACollapse(t *testing.T) {
@@ -255,18 +430,6 @@ func TestCloseReleasesAllLeasesDespiteACollapse(t *testing.T) {
 		f.collapseWindow()
 		f.Close()
 		equal(f, len(f.calls("Release")), 1500)
-	})
-}
-
-func TestReleaseDoesNotWaitBehindWaitersThatReconnect(t *testing.T) {
-	simulate(t, nil, func(f *fake) {
-		f.wantError(f.run(func(context.Context, *Lease) error {
-			for range 2 * maxWindow {
-				f.window.enter(f.Context(), laneImmediate, nil)
-			}
-			return nil
-		}), nil)
-		equal(f, f.elapsed(), 0)
 	})
 }
 
