@@ -5,7 +5,6 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import fencepost.v1.ClusterOuterClass.StatusResponse;
 import fencepost.v1.IssuerOuterClass.PipelineRequest;
 import fencepost.v1.IssuerOuterClass.PipelineResponse;
-import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import io.grpc.Attributes;
 import io.grpc.CallOptions;
 import io.grpc.Channel;
@@ -62,9 +61,6 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   private volatile boolean closed;
   private volatile boolean refused;
 
-  /** Whether its duration shows the node's queueing delay. That of a handshake does not. */
-  private volatile boolean measuresDelay;
-
   /** The response is the first message that is awaited. */
   Attempt(
       Context context,
@@ -92,7 +88,6 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
 
   void belongTo(Connection owner) {
     connection = owner;
-    measuresDelay = rpc == Rpc.STATUS && owner.isReady();
     response.whenComplete((message, error) -> owner.remove(this));
   }
 
@@ -165,10 +160,6 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     return connection != null && connection.progress.isRecentDuring(this);
   }
 
-  boolean isTimeoutExcused() {
-    return connection != null && connection.progress.excuses(this);
-  }
-
   boolean isOnStream() {
     return pipeline != null;
   }
@@ -215,7 +206,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   private boolean showsFailedNode(Status.Code code, Throwable error) {
     return switch (code) {
       case UNAVAILABLE -> !CallFailedException.of(null, error).isRecall();
-      case DEADLINE_EXCEEDED -> !pipeline.progress.excuses(this);
+      case DEADLINE_EXCEEDED -> !pipeline.progress.isRecentDuring(this);
       default -> false;
     };
   }
@@ -223,9 +214,9 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   void onAnswer(PipelineResponse answer) {
     if (rpc.operation().hasResponse().test(answer)) {
       R message = rpc.operation().getResponse().apply(answer);
-      connection.noteResponder(rpc.header().apply(message).getNodeId());
+      connection.noteHeader(rpc.header().apply(message));
       pipeline.progress.noteCompletion(this);
-      connection.noteCompletion(this);
+      connection.progress.noteCompletion(this);
       response.complete(message);
     } else {
       fail(Status.INTERNAL.withDescription("a response of another type").asRuntimeException());
@@ -235,14 +226,11 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
   @Override
   public void onMessage(R message) {
     connection.received();
-    ResponseHeader header = rpc.header().apply(message);
-    connection.noteResponder(header.getNodeId());
+    connection.noteHeader(rpc.header().apply(message));
     if (rpc.needsLeader()) {
-      connection.noteCompletion(this);
-    } else if (measuresDelay) {
-      connection.delay.noteStatus(startNanos, header);
-    } else if (rpc == Rpc.STATUS) {
-      connection.delay.noteCall(startNanos);
+      connection.progress.noteCompletion(this);
+    } else if (message instanceof StatusResponse status) {
+      connection.congestion.noteStatus(startNanos, status);
     }
     if (isAwaited.test(message)) {
       response.complete(message);

@@ -12,6 +12,10 @@ final class Call<Q, R> {
   final Supplier<Q> request;
 
   final Deadline deadline;
+
+  /** No attempt begins after it. Null unless the call is part of a scheduled job. */
+  Deadline latest;
+
   Lane lane = Lane.NEW;
   Backoff backoff = new Backoff(Calls.ATTEMPT_MS);
   Predicate<CallFailedException> retry = CallFailedException::isRetryable;
@@ -49,9 +53,6 @@ final class Call<Q, R> {
   /** By how much the window's queue has postponed the deadline. */
   long postponedMs;
 
-  /** See {@link Window#hasScout}. */
-  boolean isScout;
-
   /** Null if the call has failed before it could make the attempt. */
   Attempt<Q, R> lastAttempt;
 
@@ -71,15 +72,6 @@ final class Call<Q, R> {
 
   /** The pause after the last attempt, or -1 if its failure is final. */
   long pauseMs;
-
-  /** Whether the next attempt counts against the {@link RetryBudget}. */
-  boolean needsBudget;
-
-  /** Whether the call has made its one attempt despite an empty budget. */
-  boolean hadLastChance;
-
-  /** When each retry begins to need the budget. Null until the call fails. */
-  Deadline freeRetries;
 
   /** When to warn about a call that keeps failing. */
   Deadline warning = Deadline.after(Calls.WARN_AFTER_MS);
@@ -108,7 +100,7 @@ final class Call<Q, R> {
   }
 
   Lane nextLane() {
-    return isScout || mayHavePosition() ? Lane.IMMEDIATE : lane;
+    return mayHavePosition() ? Lane.IMMEDIATE : lane;
   }
 
   /** Lets the retries pass the calls that have not begun. A watch reconnects like a waiter. */
@@ -120,15 +112,23 @@ final class Call<Q, R> {
 
   /**
    * Returns whether a lease, a position or cleanup depends on the next attempt. That includes the
-   * renewal of a ticket. A watch counts as a waiter, because it never refills the budget.
+   * renewal of a ticket. A watch counts as a waiter.
    */
   boolean isUrgent() {
     return !lane.isNewWork() || mayHavePosition() || rpc == Rpc.RENEW || rpc == Rpc.WATCH;
   }
 
+  /** Excludes the time for which the first connection has loaded classes. */
+  void excludeLoading(long ms) {
+    deadline.postpone(ms);
+    warning.postpone(ms);
+    if (latest != null) {
+      latest.postpone(ms);
+    }
+  }
+
   /** Makes the next failure the first of a new outage. */
   void forgetOutage() {
     warning = Deadline.after(Calls.WARN_AFTER_MS);
-    freeRetries = null;
   }
 }

@@ -14,7 +14,7 @@ import java.util.Map;
 public final class CallFailedException extends FencepostException {
   private static final long serialVersionUID = 1;
   @JsonProperty private final Status.Code code;
-  private final boolean retryable;
+  private boolean retryable;
   private final boolean fromNode;
   private final long retryAfterMs;
   private boolean requestEnded;
@@ -55,12 +55,26 @@ public final class CallFailedException extends FencepostException {
     retryable = original.retryable;
     fromNode = original.fromNode;
     retryAfterMs = original.retryAfterMs;
+    requestEnded = original.requestEnded;
     grpcError = original.grpcError;
   }
 
   /** A request or its grant has ended before the caller got a lease. A new hold can succeed. */
   static CallFailedException ofEndedRequest(String message) {
     var failure = new CallFailedException(Status.FAILED_PRECONDITION, message);
+    failure.requestEnded = true;
+    return failure;
+  }
+
+  /** A scheduled job has missed its {@linkplain Call#latest latest time} at a healthy cluster. */
+  static CallFailedException tooLate() {
+    var failure =
+        new CallFailedException(
+            Status.UNAVAILABLE,
+            "the request has waited behind other calls of this client for longer than its minimum"
+                + " hold, so it could repeat a job that has finished elsewhere; start fewer holds"
+                + " at once");
+    failure.retryable = false;
     failure.requestEnded = true;
     return failure;
   }

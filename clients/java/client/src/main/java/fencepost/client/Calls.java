@@ -43,9 +43,8 @@ final class Calls {
   final Stalls stalls;
   final Router router;
   final Members members;
-  final RetryBudget budget = new RetryBudget();
   final Window window = new Window();
-  final Timeouts timeouts;
+  final Timeouts timeouts = new Timeouts(window);
   final Set<Candidate> candidates = ConcurrentHashMap.newKeySet();
 
   /** Each open {@link PrefixWatch} has one. */
@@ -60,7 +59,6 @@ final class Calls {
   private final Discovery discovery;
   private final Failover failover;
   private final TokenReread tokenReread;
-  private final Acceptance acceptance = new Acceptance(window);
   private final Context.CancellableContext untilClosing = Context.ROOT.withCancellation();
   private final CountDownLatch closing = new CountDownLatch(1);
   private final RateLimit failureWarnings = new RateLimit(WARNING_INTERVAL_MS);
@@ -74,7 +72,6 @@ final class Calls {
     timeoutMs = options.timeoutMs;
     wallClock = options.wallClock;
     stalls = new Stalls(wallClock);
-    timeouts = new Timeouts(wallClock);
     singleCalls = options.singleCalls;
     threads = new Threads(options.threadFactory);
     warnings = new Warnings(threads);
@@ -84,7 +81,7 @@ final class Calls {
     router = new Router(endpoints, channels, options.resolver, threads);
     members = new Members(options.followMembers, cluster, router, threads, warnings);
     discovery = new Discovery(cluster, router, members, threads);
-    failover = new Failover(router, members, window);
+    failover = new Failover(router, members, window, timeouts);
     tokenReread = new TokenReread(threads, () -> channels.reloadToken(warnings::add));
     reloads = options.ca == null ? null : new RateLimit(options.reloadMs);
     Rpc.warmUp();
@@ -120,8 +117,7 @@ final class Calls {
             throw failure;
           }
           pause(call, call.pauseMs);
-          awaitBudget(call);
-          if (call.deadline.hasPassed()) {
+          if (call.deadline.hasPassed() || (call.latest != null && call.latest.hasPassed())) {
             throw failure;
           }
           boolean isReported = call.candidate != null && failure.isOutage();
@@ -133,19 +129,6 @@ final class Calls {
     } catch (FencepostException e) {
       e.setEffect(call.canHaveHadEffect);
       throw e;
-    } finally {
-      if (call.isScout) {
-        call.isScout = false;
-        window.hasScout.set(false);
-      }
-    }
-  }
-
-  private void awaitBudget(Call<?, ?> call) throws InterruptedException {
-    while (call.needsBudget && !call.deadline.hasPassed()) {
-      long pauseMs = budget.takeOrPauseMs(call);
-      call.needsBudget = pauseMs > 0;
-      pause(call, pauseMs);
     }
   }
 
@@ -186,7 +169,7 @@ final class Calls {
         return send(context, node, call);
       } catch (RuntimeException | Error e) {
         if (call.permit != null) {
-          call.permit.leave(Signal.NONE); // The attempt may have reached no node.
+          call.permit.free(); // The attempt may have reached no node.
         }
         throw e;
       }
@@ -216,14 +199,14 @@ final class Calls {
   /** Gets the call its permit, if it needs one. The wait for it postpones {@code settled}. */
   private void enterWindow(Call<?, ?> call, Deadline settled) throws InterruptedException {
     Lane lane = call.nextLane();
-    if (lane == Lane.NONE) {
+    if (lane == Lane.RENEWAL) {
       return;
     }
     long beforeMs = settled.elapsedMs();
     // A candidate must learn of an outage, so that it can report it.
     Deadline deadline = call.candidate == null ? call.deadline : Deadline.after(ATTEMPT_MS);
     try {
-      call.permit = window.enter(lane, deadline);
+      call.permit = window.enter(lane, deadline, call.latest);
     } catch (CallFailedException e) {
       call.wasHeldBack = true;
       throw e;
@@ -258,6 +241,9 @@ final class Calls {
       node.send(attempt, mayStream);
       R response = await(attempt, call.permit);
       ResponseHeader header = call.rpc.header().apply(response);
+      if (call.permit != null) {
+        call.permit.complete(attempt.limit.elapsedMs(), header.getCongested());
+      }
       cluster.noteOrigin(node, header);
       // Any cluster may have taken over an outdated address. That is no conflict.
       boolean isReused = router.isOutdated(node) && !header.getClusterId().equals(cluster.id());
@@ -268,11 +254,8 @@ final class Calls {
       if (call.candidate != null) {
         call.candidate.reachedCluster();
       }
-      if (call.rpc.needsLeader()) {
-        budget.noteCompletion();
-      }
       if (!attempt.waits()) {
-        timeouts.noteLatency(attempt.limit.elapsedMs());
+        timeouts.noteLatency(attempt.limit.elapsedMs(), System.nanoTime());
       }
       if (Failover.mayMoveOthers(call) && answering.accept(node, attempt.startNanos)) {
         router.answered(node, header);
@@ -280,8 +263,8 @@ final class Calls {
       return new Reply<>(response, sent);
     } catch (ExecutionException e) {
       var failure = CallFailedException.of(node, e.getCause());
-      if (call.permit != null) {
-        call.permit.leave(Signal.ofFailure(attempt, failure), failure);
+      if (call.permit != null && !(failure.isTimeout() && attempt.sawCompletions())) {
+        call.permit.fail(attempt.limit.elapsedMs(), failure);
       }
       if (!attempt.canHaveBeenSent() || (attempt.wasRefused() && !failure.canHaveHadEffect())) {
         call.canHaveHadEffect = hadEffect;
@@ -294,25 +277,21 @@ final class Calls {
     }
   }
 
-  /** Waits for the response, and frees the permit unless it is null or the attempt fails. */
+  /** Waits for the response. The permit is null for a regular renewal. */
   private <R> R await(Attempt<?, R> attempt, Window.Permit permit)
       throws InterruptedException, ExecutionException {
     if (permit == null) {
       return attempt.await();
     }
     if (attempt.waits()) {
-      acceptance.leaveWhenAccepted(attempt, permit);
+      attempt.connection().congestion.awaitAcceptance(attempt, permit);
     }
     try {
-      R response = attempt.await();
-      if (!permit.hasLeft()) {
-        permit.leave(Signal.ofCompletion(attempt, window));
-      }
-      return response;
+      return attempt.await();
     } catch (InterruptedException e) {
       // The node still has the request. Impatient callers would otherwise have no limit.
       if (!attempt.waits()) {
-        acceptance.leaveWhenAccepted(attempt, permit);
+        attempt.connection().congestion.awaitAcceptance(attempt, permit);
       }
       throw e;
     }
@@ -337,8 +316,8 @@ final class Calls {
       waitMs = Limits.longestWaitMs(acquire.getWaitMs());
     }
     long attemptMs = call.backoff.attemptMs();
-    long silenceMs = waitMs > 0 ? 0 : timeouts.silenceMs(call, node);
-    long allowedMs = waitMs > 0 ? waitMs + attemptMs : Timeouts.limitMs(call, silenceMs);
+    long silenceMs = waitMs > 0 ? 0 : timeouts.silenceMs(call);
+    long allowedMs = waitMs > 0 ? waitMs + attemptMs : timeouts.limitMs(call, silenceMs);
     long limitMs = Math.min(allowedMs, call.deadline.remainingMs());
     var attempt =
         new Attempt<>(
@@ -389,9 +368,11 @@ final class Calls {
 
   /** Frees and gives the permits that are due, and returns when to do so again. */
   long tickWindow() {
-    acceptance.tick();
-    window.tick();
-    return window.hasQueue() ? Acceptance.INTERVAL_MS : Renewer.TICK_MS;
+    if (!window.tick()) {
+      return Renewer.TICK_MS;
+    }
+    router.nodes().forEach(Node::checkAcceptance);
+    return Congestion.ACCEPT_INTERVAL_MS;
   }
 
   private void reloadCredentials() {

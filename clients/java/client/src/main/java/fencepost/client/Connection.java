@@ -1,5 +1,6 @@
 package fencepost.client;
 
+import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import io.grpc.ConnectivityState;
 import io.grpc.ManagedChannel;
 import io.grpc.Status;
@@ -16,9 +17,6 @@ final class Connection {
   /** With the pause before the probe, this leaves a waiter time to reconnect within 1.5 s. */
   private static final long SLOW_PROBE_MAX_MS = 900;
 
-  /** The pause after a measurement of the queueing delay has failed. */
-  private static final long MEASUREMENT_PAUSE_MS = 500;
-
   /** How long a handshake may outlast its attempts. A busy machine needs seconds for the first. */
   private static final long HANDSHAKE_MS = 4_000;
 
@@ -31,7 +29,10 @@ final class Connection {
    */
   final Progress progress = new Progress();
 
-  final QueueingDelay delay;
+  final Congestion congestion = new Congestion(this);
+
+  /** See {@link Node#lastHeader}. */
+  private final AtomicReference<ResponseHeader> lastHeader;
 
   private final Channels channels;
   private final int generation;
@@ -54,24 +55,20 @@ final class Connection {
   private volatile long receivedNanos = System.nanoTime();
   private volatile boolean hasReceived;
   private volatile boolean silent;
-  private volatile boolean silentForNewWork;
   private volatile Deadline nextProbe = Deadline.after(0);
 
   /** The latest probe, or null before the first. */
   private volatile Probe probe;
 
-  /** When the next measurement of the queueing delay may begin. */
-  private final AtomicReference<Deadline> nextMeasurement =
-      new AtomicReference<>(Deadline.after(0));
-
-  /** Until when the connection may stay silent although it is suspect. Null if it was not asked. */
-  private volatile Deadline reprieve;
-
   private record Probe(Attempt<?, ?> attempt, long timeoutMs) {}
 
-  Connection(Channels channels, String endpoint, String address, QueueingDelay delay) {
+  Connection(
+      Channels channels,
+      String endpoint,
+      String address,
+      AtomicReference<ResponseHeader> lastHeader) {
     this.channels = channels;
-    this.delay = delay;
+    this.lastHeader = lastHeader;
     generation = channels.generation();
     credentialsVersion = channels.credentialsVersion();
     channel = channels.open(endpoint, address);
@@ -80,10 +77,6 @@ final class Connection {
 
   ConnectivityState state() {
     return channel.getState(false);
-  }
-
-  boolean isReady() {
-    return state() == ConnectivityState.READY;
   }
 
   void connect() {
@@ -100,28 +93,6 @@ final class Connection {
   /** Returns whether a NAT may have forgotten the connection, or an Error has damaged it. */
   boolean isSuspect() {
     return silent || generation != channels.generation();
-  }
-
-  /** Returns whether new work suspects the connection, which is less pressing. */
-  boolean isSuspectForNewWork() {
-    return silentForNewWork;
-  }
-
-  /**
-   * Asks the node of a silent connection for an answer, and returns whether the given time for that
-   * is still running. An Error has damaged a connection for good.
-   */
-  boolean mayStillAnswer(long ms) {
-    if (ms == 0 || generation != channels.generation()) {
-      return false;
-    }
-    Deadline end = reprieve;
-    if (end == null) {
-      end = Deadline.after(ms);
-      reprieve = end;
-      measureDelay();
-    }
-    return !end.hasPassed();
   }
 
   boolean isBalanced() {
@@ -152,42 +123,11 @@ final class Connection {
     receivedNanos = System.nanoTime();
     hasReceived = true;
     silent = false;
-    silentForNewWork = false;
-    reprieve = null;
   }
 
-  void noteCompletion(Attempt<?, ?> attempt) {
-    progress.noteCompletion(attempt);
-    delay.noteCall(attempt.startNanos);
-  }
-
-  void measureDelay() {
-    measureDelay(() -> {});
-  }
-
-  /**
-   * Calls Status in the background, one at a time. Its failure means nothing, because the other
-   * calls notice a dead node.
-   */
-  void measureDelay(Runnable onAnswer) {
-    Deadline due = nextMeasurement.get();
-    if (!due.hasPassed()
-        || !nextMeasurement.compareAndSet(due, Deadline.after(Timeouts.SLOW_MAX_MS))) {
-      return;
-    }
-    var status = Node.statusAttempt(Timeouts.SLOW_MAX_MS);
-    status.isNewWork = true;
-    status.response.whenComplete(
-        (response, error) -> {
-          nextMeasurement.set(Deadline.after(error == null ? 0 : MEASUREMENT_PAUSE_MS));
-          if (error == null) {
-            onAnswer.run();
-          }
-        });
-    send(status, false);
-  }
-
-  void noteResponder(long nodeId) {
+  void noteHeader(ResponseHeader header) {
+    lastHeader.lazySet(header);
+    long nodeId = header.getNodeId();
     long last = responder;
     if (last != nodeId) {
       responder = nodeId;
@@ -209,12 +149,7 @@ final class Connection {
     long handshakeMs = forNewWork ? NEW_WORK_HANDSHAKE_MS : HANDSHAKE_MS;
     boolean isEstablished =
         hasReceived || (handshake != null && handshake.elapsedMs() >= handshakeMs);
-    if (receivedNanos - nanos > 0 || !isEstablished) {
-      return;
-    }
-    if (forNewWork) {
-      silentForNewWork = true;
-    } else {
+    if (isEstablished && receivedNanos - nanos <= 0) {
       silent = true;
     }
   }
@@ -226,6 +161,7 @@ final class Connection {
   void tick() {
     attempts.removeIf(attempt -> attempt.response.isDone());
     attempts.forEach(Attempt::enforceLimits);
+    congestion.tick();
     long slowProbeMs = slowProbeMs();
     pipelines.tick(slowProbeMs);
     endLateProbe(slowProbeMs);
@@ -242,9 +178,13 @@ final class Connection {
    * time to leave a dead leader, because its successor keeps all positions for longer.
    */
   private long slowProbeMs() {
-    QueueingDelay.Sample sample = delay.sample();
-    boolean isLeader = sample != null && sample.isLeader() && !isBalanced();
-    return Math.min(delay.timeoutMs(), isLeader ? Timeouts.URGENT_MAX_MS : SLOW_PROBE_MAX_MS);
+    ResponseHeader header = lastHeader.get();
+    if (!header.getCongested()) {
+      return 0;
+    }
+    return Router.isFromLeader(header) && !isBalanced()
+        ? Timeouts.URGENT_MAX_MS
+        : SLOW_PROBE_MAX_MS;
   }
 
   /**
@@ -289,6 +229,7 @@ final class Connection {
   void close() {
     var error = Status.UNAVAILABLE.withDescription("the connection was closed");
     attempts.forEach(attempt -> attempt.fail(error.asRuntimeException()));
+    congestion.close();
     channel.shutdownNow();
   }
 }

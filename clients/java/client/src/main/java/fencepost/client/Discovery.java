@@ -1,6 +1,7 @@
 package fencepost.client;
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import fencepost.v1.ClusterOuterClass.StatusResponse;
 import io.grpc.Context;
@@ -15,6 +16,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
@@ -45,6 +47,12 @@ final class Discovery {
   /** How many threads are handing a request to gRPC. */
   private final AtomicInteger sending = new AtomicInteger();
 
+  /** Few callers watch a survey. A large first batch would leave it no time otherwise. */
+  private final Semaphore watchers = new Semaphore(Window.NEAR_LIMIT, true);
+
+  /** When a watcher has last found the client loading classes. */
+  private volatile long loadingNanos = System.nanoTime();
+
   private final RateLimit foreignChecks = new RateLimit(KnownCluster.CONFLICT_MS);
   private volatile Deadline starting;
   private CompletableFuture<Void> survey = CompletableFuture.completedFuture(null);
@@ -62,7 +70,38 @@ final class Discovery {
    * seem gone.
    */
   void verify(Context context, long timeoutMs, Call<?, ?> call) throws InterruptedException {
-    CompletableFuture<Void> result = start(timeoutMs).copy();
+    CompletableFuture<Void> shared = start(timeoutMs);
+    awaitTurn(call);
+    try {
+      watch(context, shared.copy(), call);
+    } finally {
+      watchers.release();
+    }
+  }
+
+  /** Becomes a watcher, and excludes the loading that the other watchers see until then. */
+  private void awaitTurn(Call<?, ?> call) throws InterruptedException {
+    long countedNanos = System.nanoTime();
+    while (true) {
+      boolean hasTurn = watchers.tryAcquire(call.deadline.remainingMs(), MILLISECONDS);
+      long loadedNanos = Math.max(loadingNanos - countedNanos, 0);
+      call.excludeLoading(NANOSECONDS.toMillis(loadedNanos));
+      countedNanos += loadedNanos;
+      if (hasTurn) {
+        return;
+      }
+      if (call.deadline.hasPassed()) {
+        throw noAnswer();
+      }
+    }
+  }
+
+  private static CallFailedException noAnswer() {
+    return new CallFailedException(Status.DEADLINE_EXCEEDED, "no endpoint has answered");
+  }
+
+  private void watch(Context context, CompletableFuture<Void> result, Call<?, ?> call)
+      throws InterruptedException {
     Context.CancellationListener stop =
         cancelled -> result.completeExceptionally(new ClientClosedException());
     context.addListener(stop, Runnable::run);
@@ -70,7 +109,7 @@ final class Discovery {
       awaitStart(result, call);
       result.get(call.deadline.remainingMs(), MILLISECONDS);
     } catch (TimeoutException e) {
-      throw new CallFailedException(Status.DEADLINE_EXCEEDED, "no endpoint has answered");
+      throw noAnswer();
     } catch (ExecutionException e) {
       throw e.getCause() instanceof FencepostException cause ? cause : incomplete(e.getCause());
     } finally {
@@ -113,8 +152,8 @@ final class Discovery {
         return;
       } catch (TimeoutException e) {
         if (sending.get() > 0 || !caughtUp.isDone()) {
-          call.deadline.postpone(sample.elapsedMs());
-          call.warning.postpone(sample.elapsedMs());
+          loadingNanos = System.nanoTime();
+          call.excludeLoading(sample.elapsedMs());
         }
       }
     }

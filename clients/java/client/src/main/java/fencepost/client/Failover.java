@@ -13,8 +13,8 @@ final class Failover {
   /** A node recalls no attempt in its first second. Repeating a much younger one could spin. */
   private static final long RECALL_AGE_MIN_MS = 500;
 
-  /** For this long after the first failure of a call, a failover needs no budget. */
-  private static final long FREE_RETRIES_MS = 1_000;
+  /** A node that answers Status this soon is not short of CPU time. */
+  private static final long PROMPT_ANSWER_MS = 500;
 
   /** Sends one call to another node, for as long as the others use {@code from}. */
   record Detour(Node from, Node to, boolean isAfterRecall) {}
@@ -22,11 +22,13 @@ final class Failover {
   private final Router router;
   private final Members members;
   private final Window window;
+  private final Timeouts timeouts;
 
-  Failover(Router router, Members members, Window window) {
+  Failover(Router router, Members members, Window window, Timeouts timeouts) {
     this.router = router;
     this.members = members;
     this.window = window;
+    this.timeouts = timeouts;
   }
 
   Node nodeFor(Call<?, ?> call) {
@@ -55,9 +57,9 @@ final class Failover {
     }
     Attempt<?, ?> attempt = call.lastAttempt;
     boolean isRecall = attempt != null && failure.isRecall();
+    boolean sawCompletions = attempt != null && attempt.sawCompletions();
     boolean isSlow =
-        attempt != null
-            && (failure.isOverload() || (failure.isTimeout() && attempt.isTimeoutExcused()));
+        attempt != null && (failure.isOverload() || (failure.isTimeout() && sawCompletions));
     if (isSlow) {
       call.outage = null;
     } else if (!isRecall && !failure.isOverload()) {
@@ -66,7 +68,6 @@ final class Failover {
     if (!call.retry.test(failure)) {
       return -1;
     }
-    call.needsBudget = !isRecall && needsBudget(call, failure);
     if (isRecall) {
       return afterRecall(call, node, failure);
     }
@@ -75,34 +76,40 @@ final class Failover {
       // one refuses the retry immediately.
       return 0;
     }
-    if (attempt != null && failure.isTimeout()) {
-      scoutIfFirst(call);
-      if (!isSlow) {
-        attempt.connection().measureDelay(); // A late answer shows that the node is only slow.
-      }
-    }
     // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
-    boolean sawCompletions = attempt != null && attempt.sawCompletions();
     if (failure.isTimeout() && !sawCompletions && ++call.timeouts == 2) {
       router.nodes().forEach(each -> each.suspectIfSilentSince(call.startNanos, !call.isUrgent()));
     }
     int roundLength = isSlow ? atSlowNode(call, node, failure) : leave(call, node);
+    if (attempt != null && failure.isTimeout() && !isSlow) {
+      askWhetherSlow(node, attempt);
+    }
     return call.backoff.pauseAfter(failure, roundLength);
   }
 
-  private void scoutIfFirst(Call<?, ?> call) {
-    if (!call.isScout && call.lane.isNewWork() && !call.lastAttempt.waits()) {
-      call.isScout = window.hasScout.compareAndSet(false, true);
-    }
-  }
-
-  private static boolean needsBudget(Call<?, ?> call, CallFailedException failure) {
-    if (call.freeRetries == null) {
-      call.freeRetries = Deadline.after(FREE_RETRIES_MS);
-    }
-    // Joining a queue does not refill the budget, so waiters would return slowly after an outage.
-    boolean isLasting = !call.waits && call.freeRetries.hasPassed();
-    return !call.isUrgent() && (failure.isTimeout() || failure.isOverload() || isLasting);
+  /**
+   * Takes back an effect of a timeout if the node turns out to work. If it is short of CPU time,
+   * calls through its followers would make a leader slower. Otherwise commits are slow, and need a
+   * large window. The calls then stay away, because this node may be the only slow one.
+   */
+  private void askWhetherSlow(Node node, Attempt<?, ?> attempt) {
+    long tookMs = attempt.limit.elapsedMs();
+    Deadline prompt = Deadline.after(PROMPT_ANSWER_MS);
+    Congestion congestion = attempt.connection().congestion;
+    congestion.ask(
+        status -> {
+          if (!status.getInTouch()) {
+            return;
+          }
+          if (prompt.hasPassed() || status.getHeader().getCongested()) {
+            node.avoided = Deadline.after(0);
+          } else {
+            if (!attempt.waits()) { // The duration of a wait says nothing about commits.
+              timeouts.noteLatency(tookMs, System.nanoTime());
+            }
+            window.open();
+          }
+        });
   }
 
   private long afterRecall(Call<?, ?> call, Node node, CallFailedException recall) {

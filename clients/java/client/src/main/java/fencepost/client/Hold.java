@@ -32,7 +32,16 @@ final class Hold {
   /** The resource or the semaphore that the hold is acquiring, or null if it has all. */
   volatile String wanted;
 
-  private volatile Lane nextLane = Lane.NEW;
+  private volatile Lane nextLane;
+
+  /**
+   * For how long a scheduled job may ask for its first grant, and otherwise 0. A later request
+   * could repeat a run that has finished elsewhere.
+   */
+  private volatile long latestMs;
+
+  /** The end of that time. It counts from the first call, which follows the loading of classes. */
+  private volatile Deadline latest;
 
   /** Null if the hold does not wait. */
   private final Deadline waitEnd;
@@ -55,6 +64,9 @@ final class Hold {
     waitEnd = options.waitMs > 0 ? Deadline.after(options.waitMs) : null;
     timeoutMs = options.timeoutOr(calls.timeoutMs);
     failureWaitMs = Math.min(options.timeoutOr(Cleanup.BRIEF_WAIT_MS), Cleanup.BRIEF_WAIT_MS);
+    boolean isScheduledJob = options.atLeastMs > 0 && options.waitMs == 0;
+    latestMs = isScheduledJob ? Math.max(options.atLeastMs, timeoutMs) : 0;
+    nextLane = isScheduledJob ? Lane.BEGUN : Lane.NEW; // It passes a batch of other holds.
   }
 
   /** Returns a deadline that lets a call outlast an outage until the wait ends. */
@@ -65,6 +77,10 @@ final class Hold {
   /** Returns the hold's next call. Only the first joins the end of the window's queue. */
   <Q, R> Call<Q, R> newCall(Rpc<Q, R> rpc, Supplier<Q> request, Deadline deadline) {
     var call = new Call<>(rpc, request, deadline);
+    if (latestMs > 0 && rpc != Rpc.RESUME) { // A ticket admits only one run, however late.
+      latest = latest == null ? Deadline.after(latestMs) : latest;
+      call.latest = latest;
+    }
     call.lane = nextLane;
     call.afterOutage = this::noteOutage;
     nextLane = Lane.BEGUN;
@@ -104,6 +120,7 @@ final class Hold {
 
   /** Has the renewer renew a lease. */
   void keep(Lease lease) {
+    latestMs = 0;
     leases.add(lease);
     try {
       renewer.add(lease);

@@ -74,6 +74,9 @@ public final class HoldOptions {
    *
    * <p>If your work fails, call {@link Lease#markFailed} before you close the lease. That releases
    * the lock, so that a retry can run.
+   *
+   * <p>Without a wait, the hold sends no request later than this time after it began, or its
+   * timeout if that is longer. It fails instead, because another process may have run the job.
    */
   public HoldOptions withAtLeast(Duration atLeast) {
     long ms = Limits.check("atLeast", atLeast, Limits.TTL_MIN_MS, Limits.DAY_MS);

@@ -11,7 +11,7 @@ enum Lane {
   /** Takes room too, but never waits, because a grant or a position in a queue is at stake. */
   IMMEDIATE,
   /** Regular renewals, which bypass the window. */
-  NONE;
+  RENEWAL;
 
   boolean isNewWork() {
     return this == NEW || this == BEGUN;

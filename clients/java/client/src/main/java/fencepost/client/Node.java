@@ -2,11 +2,13 @@ package fencepost.client;
 
 import fencepost.v1.ClusterOuterClass.StatusRequest;
 import fencepost.v1.ClusterOuterClass.StatusResponse;
+import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import io.grpc.ConnectivityState;
 import io.grpc.Context;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicReference;
 
 /** One address of an endpoint, and the connections to it. */
 final class Node {
@@ -14,7 +16,13 @@ final class Node {
 
   final String endpoint;
   final String address;
-  final QueueingDelay delay = new QueueingDelay();
+
+  /**
+   * Says whether the node is congested. Its connections share it, because a silent one is replaced
+   * before a late answer can arrive on it.
+   */
+  final AtomicReference<ResponseHeader> lastHeader =
+      new AtomicReference<>(ResponseHeader.getDefaultInstance());
 
   /** Until when the router ignores hints to this node. */
   volatile Deadline avoided = Deadline.after(0);
@@ -28,12 +36,6 @@ final class Node {
   /** Whether its last response was from the client's cluster. Only a learned node needs this. */
   volatile boolean isChecked;
 
-  /**
-   * How long a suspect connection may still answer, because some node is congested. A handshake
-   * would add to the load.
-   */
-  volatile long reprieveMs;
-
   private final Channels channels;
 
   /**
@@ -42,7 +44,6 @@ final class Node {
    */
   private final List<Connection> replaced = new CopyOnWriteArrayList<>();
 
-  private final ReconnectLimit newWorkReconnects;
   private final RateLimit foreignReconnects = new RateLimit(KnownCluster.CONFLICT_MS);
   private volatile boolean hasForeignConnection;
   private volatile Connection current;
@@ -53,8 +54,7 @@ final class Node {
     this.endpoint = endpoint;
     this.address = address;
     this.channels = channels;
-    newWorkReconnects = new ReconnectLimit(channels.wallClock());
-    current = new Connection(channels, endpoint, address, delay);
+    current = new Connection(channels, endpoint, address, lastHeader);
   }
 
   /**
@@ -63,18 +63,13 @@ final class Node {
    */
   private synchronized Connection connection() {
     boolean failed = current.state() == ConnectivityState.TRANSIENT_FAILURE;
-    boolean isSuspect =
-        (current.isSuspect() || (current.isSuspectForNewWork() && newWorkReconnects.allows()))
-            && !current.mayStillAnswer(reprieveMs);
-    boolean mustReconnect = (failed || isSuspect || hasForeignConnection) && reconnect.hasPassed();
+    boolean mustReconnect =
+        (failed || current.isSuspect() || hasForeignConnection) && reconnect.hasPassed();
     if (!closed && (mustReconnect || current.hasOldCredentials())) {
       reconnect = Deadline.after(RECONNECT_MS);
       hasForeignConnection = false;
-      if (isSuspect) {
-        newWorkReconnects.noteConnection();
-      }
       Connection old = current;
-      var next = new Connection(channels, endpoint, address, delay);
+      var next = new Connection(channels, endpoint, address, lastHeader);
       replaced.add(old);
       current = next;
       next.connect();
@@ -105,14 +100,8 @@ final class Node {
     return current.progress.isRecent() || replaced.stream().anyMatch(it -> it.progress.isRecent());
   }
 
-  /**
-   * Returns whether to ignore hints to this node. A leader that has answered late since its failure
-   * is only slow, and calls through its followers would make it slower.
-   */
-  boolean isAvoided() {
-    QueueingDelay.Sample sample = delay.sample();
-    boolean isSlow = sample != null && sample.isCongested() && sample.ageMs() < avoided.elapsedMs();
-    return !avoided.hasPassed() && !isSlow;
+  void checkAcceptance() {
+    current.congestion.checkAcceptance();
   }
 
   boolean isAt(String hostAndPort) {

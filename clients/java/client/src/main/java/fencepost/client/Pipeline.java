@@ -189,7 +189,7 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   private boolean seemsStuck() {
     unanswered.forEach(
         (id, attempt) -> {
-          if (progress.isRecent() || (!attempt.waits() && progress.awaitsClump())) {
+          if (progress.isRecent()) {
             abandoned.remove(id);
           } else if (attempt.response.isDone()) {
             abandoned.putIfAbsent(id, Moment.now(wallClock));

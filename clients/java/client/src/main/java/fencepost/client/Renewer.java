@@ -48,6 +48,7 @@ final class Renewer {
   private Deadline nextTick = Deadline.after(0);
   private boolean stopped;
   private volatile boolean closed;
+  private volatile boolean isWoken;
 
   Renewer(Calls calls, Cleanup cleanup) {
     this.calls = calls;
@@ -55,6 +56,7 @@ final class Renewer {
   }
 
   void start() {
+    calls.window.wakeTimer = () -> LockSupport.unpark(timer);
     timer.start();
   }
 
@@ -95,6 +97,7 @@ final class Renewer {
   }
 
   void wake() {
+    isWoken = true;
     LockSupport.unpark(timer);
   }
 
@@ -138,6 +141,7 @@ final class Renewer {
 
   private void run() {
     while (!closed || !leases.isEmpty() || !notices.isEmpty()) {
+      isWoken = false;
       long sleepMs = TICK_MS;
       try {
         sleepMs = Math.min(tickLeases(), tickNotices());
@@ -153,14 +157,27 @@ final class Renewer {
           cleanup.tick();
           calls.tick();
         }
-        sleepMs = Math.min(sleepMs, calls.tickWindow());
       } catch (RuntimeException | Error e) {
         // The next tick tries again.
       }
       calls.stalls.noteSleep(sleepMs);
-      Thread.interrupted(); // An interrupt by the application would end each sleep.
-      LockSupport.parkNanos(MILLISECONDS.toNanos(Math.max(sleepMs, 1)));
+      sleep(Math.max(sleepMs, 1));
     }
+  }
+
+  /** Drives only the window meanwhile. It needs more ticks than many leases could afford. */
+  private void sleep(long ms) {
+    long endNanos = System.nanoTime() + MILLISECONDS.toNanos(ms);
+    do {
+      long pauseMs = TICK_MS;
+      try {
+        pauseMs = calls.tickWindow();
+      } catch (RuntimeException | Error e) {
+        // The next tick tries again.
+      }
+      Thread.interrupted(); // An interrupt by the application would end each sleep.
+      LockSupport.parkNanos(Math.min(MILLISECONDS.toNanos(pauseMs), endNanos - System.nanoTime()));
+    } while (!isWoken && endNanos - System.nanoTime() > 0);
   }
 
   /** Returns the time until the next event. */
@@ -235,7 +252,7 @@ final class Renewer {
           return !isDeniedInPart(failure, batch);
         };
     try {
-      var reply = calls.run(call.urgent(Lane.NONE, attemptMs(ttls.getMin())));
+      var reply = calls.run(call.urgent(Lane.RENEWAL, attemptMs(ttls.getMin())));
       for (int i = 0; i < batch.size(); i++) {
         batch.get(i).renewed(outcome(reply.response(), i), reply.sent());
       }

@@ -138,11 +138,14 @@ final class Router {
   /** Stays at the node that has answered, unless it names another as the leader. */
   void answered(Node node, ResponseHeader header) {
     leader = header.getLeader().getAddress();
-    long nodeId = header.getNodeId();
-    answeredAsLeader = nodeId != 0 && nodeId == header.getLeader().getNodeId() ? node : null;
+    answeredAsLeader = isFromLeader(header) ? node : null;
     current.set(node.isAt(leader) ? node : usableLeader().orElse(node));
     failing = PASSED;
     endpoints.forEach(endpoint -> endpoint.refresh(LOOKUP_AGE_MS));
+  }
+
+  static boolean isFromLeader(ResponseHeader header) {
+    return header.getNodeId() != 0 && header.getNodeId() == header.getLeader().getNodeId();
   }
 
   boolean isLeader(Node node) {
@@ -151,7 +154,7 @@ final class Router {
 
   private Optional<Node> usableLeader() {
     return nodes().stream()
-        .filter(node -> node.isAt(leader) && !node.isAvoided() && node.isUsable())
+        .filter(node -> node.isAt(leader) && node.avoided.hasPassed() && node.isUsable())
         .findFirst();
   }
 
@@ -200,9 +203,6 @@ final class Router {
   }
 
   void tick() {
-    List<Node> nodes = nodes();
-    long reprieveMs = nodes.stream().mapToLong(node -> node.delay.timeoutMs()).max().orElse(0);
-    nodes.forEach(node -> node.reprieveMs = reprieveMs);
     learned.forEach(endpoint -> endpoint.nodes().forEach(Node::tick));
     for (Endpoint endpoint : endpoints) {
       endpoint.nodes().forEach(Node::tick);

@@ -7,72 +7,96 @@ import io.grpc.Status;
 import java.util.ArrayDeque;
 import java.util.Arrays;
 import java.util.EnumMap;
+import java.util.LinkedHashSet;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Queue;
+import java.util.Set;
 import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * A congestion window, as in TCP. It keeps the calls that a cluster cannot serve yet in the client,
  * where they cost the nodes nothing, cannot time out, and delay no renewal. Their retries would
  * otherwise keep the cluster overloaded after the cause has gone.
  *
- * <p>It starts at its maximum, so that it costs a healthy cluster no round trip. While it is full,
- * it can double or halve in one round trip.
+ * <p>It is open until a node fails or reports congestion, so that it costs a healthy cluster no
+ * round trip. Then it can double or halve in one round trip, and it opens again once no call waits.
  *
  * <p>Callers wait outside its monitor, which would pin a virtual thread.
  */
 final class Window {
-  /** For new work, and for cleanup. It fills a node's batches, and delays no renewal too long. */
-  static final int ATTEMPTS_MAX = 128;
+  /**
+   * How many attempts of new work may be in progress at a near cluster, and how many of cleanup.
+   * That fills the batches of a node, which still answers a renewal behind them in time.
+   */
+  static final int NEAR_LIMIT = 128;
 
+  static final int FAR_LIMIT = 1_024;
   static final int SIZE_MIN = 4;
-  static final int SIZE_MAX = 2 * ATTEMPTS_MAX;
+  static final int OPEN = Integer.MAX_VALUE;
 
-  /** How long the window stays small if the client has too few calls to grow it. */
-  private static final long MEMORY_MS = 10_000;
+  private static final long NEAR_LATENCY_MS = 10;
+
+  /** How much longer than the fastest one a call may take at a congested node. */
+  private static final long QUEUEING_DELAY_MAX_MS = 500;
+
+  /** How long a failed attempt keeps its room, so that quick failures cause few retries. */
+  private static final long FAILURE_PAUSE_MS = 100;
+
+  /** How long a client without calls keeps a small window. */
+  private static final long FAILURE_MEMORY_MS = 10_000;
 
   private static final long PERSIST_MS = 1_000;
 
   /** The lanes that can wait, in the order of their admission. */
   private static final Lane[] QUEUED = {Lane.CLEANUP, Lane.BEGUN, Lane.NEW};
 
-  /**
-   * Whether a call repeats its timeouts without waiting here. Its backoff finds the next node, or
-   * the timeout that a slow cluster needs. Calls that take turns would be too slow at that.
-   */
-  final AtomicBoolean hasScout = new AtomicBoolean();
+  /** Asks for an early {@link #tick}, because calls have begun to wait. */
+  volatile Runnable wakeTimer = () -> {};
 
-  private final Map<Lane, Queue<Permit>> queues = new EnumMap<>(Lane.class);
+  private final Map<Lane, Set<Permit>> queues = new EnumMap<>(Lane.class);
+
+  /** The permits of failed attempts that still take room, oldest first. */
+  private final Queue<Permit> pausing = new ArrayDeque<>();
 
   /** For each lane, the permits of this generation that are in use. */
   private final int[] permits = new int[Lane.values().length];
 
-  private double size = SIZE_MAX;
+  private double size = OPEN;
 
   /** Counts the collapses. */
   private int generation;
 
+  /** Of the attempts that were completed without congestion. It is 0 before the first. */
+  private long fastestMs;
+
   private volatile int queued;
   private volatile long progressNanos = System.nanoTime();
   private long admittedNanos = System.nanoTime();
-  private long shrunkNanos = System.nanoTime();
-  private Deadline nextPersist = Deadline.after(0);
+  private boolean hasCompleted;
   private boolean closing;
 
-  /** That of the last attempt. Null if an attempt has completed since. */
-  private CallFailedException failure;
+  /** Null once a tick has found no call waiting. */
+  private Deadline nextPersist;
 
-  /** The right to one attempt. */
+  /** That of the last attempt. Null if an attempt has completed since. */
+  private volatile CallFailedException failure;
+
+  /**
+   * The right to one attempt. It leaves the window only once, so the result of a waiter that the
+   * node has accepted earlier changes nothing.
+   */
   final class Permit {
-    /** Whether the attempt begins after a failure, with no completion since. */
-    boolean inOutage;
+    final Lane lane;
 
     /** By how much the wait for this permit has postponed the deadline. */
     long postponedMs;
 
-    private final Lane lane;
+    /** The first attempts of a client load classes, which would look like a long distance. */
+    private boolean showsDistance;
+
     private int admittedGeneration;
+    private long failedNanos;
     private volatile boolean hasLeft;
 
     /** Null unless it had to wait. */
@@ -86,33 +110,63 @@ final class Window {
       return hasLeft;
     }
 
-    void leave(Signal signal) {
-      leave(signal, null);
+    /** Ends an attempt that the node has completed, or accepted, after this time. */
+    void complete(long tookMs, boolean isCongested) {
+      synchronized (Window.this) {
+        if (!hasLeft) {
+          noteCompletion(this, tookMs, isCongested);
+          free();
+        }
+      }
     }
 
-    /** Frees the room and adjusts the window, but only the first time. */
-    void leave(Signal signal, CallFailedException cause) {
-      if (!hasLeft) {
-        free(this, signal, cause);
+    /** Ends an attempt that has failed after this time, at a node that completes no other calls. */
+    void fail(long tookMs, CallFailedException cause) {
+      boolean isUnavailable = cause.code() == Status.Code.UNAVAILABLE && !cause.isRecall();
+      if (!isUnavailable && !cause.isTimeout() && !cause.isOverload()) {
+        free();
+        return;
+      }
+      synchronized (Window.this) {
+        if (!hasLeft) {
+          failedNanos = System.nanoTime();
+          pausing.add(this);
+          hasLeft = true;
+          noteFailure(this, tookMs, cause);
+          admitQueued();
+        }
+      }
+    }
+
+    /** Ends an attempt that says nothing about the cluster. */
+    void free() {
+      synchronized (Window.this) {
+        if (!hasLeft) {
+          hasLeft = true;
+          vacate(this);
+        }
       }
     }
   }
 
   Window() {
     for (Lane lane : QUEUED) {
-      queues.put(lane, new ArrayDeque<>());
+      queues.put(lane, new LinkedHashSet<>());
     }
   }
 
   /**
    * Waits for a permit, and postpones the deadline for as long as the attempts ahead make progress.
-   * If the time ends first, it throws the failure of those attempts.
+   * If the deadline comes first, or {@code latest} unless it is null, it throws the reason.
    */
-  Permit enter(Lane lane, Deadline deadline) throws InterruptedException {
+  Permit enter(Lane lane, Deadline deadline, Deadline latest) throws InterruptedException {
+    if (latest != null && latest.hasPassed()) {
+      throw Objects.requireNonNullElseGet(failure, CallFailedException::tooLate);
+    }
     var permit = new Permit(lane);
     if (!admitOrQueue(permit)) {
       try {
-        await(permit, deadline);
+        await(permit, deadline, latest);
       } catch (InterruptedException | RuntimeException | Error e) {
         withdraw(permit);
         throw e;
@@ -122,15 +176,18 @@ final class Window {
   }
 
   private synchronized boolean admitOrQueue(Permit permit) {
-    if (size < SIZE_MAX && queued == 0 && msSince(shrunkNanos) >= MEMORY_MS) {
-      size = SIZE_MAX;
+    endPauses();
+    if (size < OPEN && msSince(admittedNanos) >= FAILURE_MEMORY_MS) {
+      failure = null;
+      open();
     }
     if (hasRoom(permit.lane)) { // Then no call waits in this lane.
       admit(permit);
       return true;
     }
-    if (queued == 0) {
+    if (nextPersist == null) {
       nextPersist = Deadline.after(PERSIST_MS);
+      wakeTimer.run();
     }
     permit.admitted = new CountDownLatch(1);
     queues.get(permit.lane).add(permit);
@@ -138,14 +195,20 @@ final class Window {
     return false;
   }
 
-  private void await(Permit permit, Deadline deadline) throws InterruptedException {
+  private void await(Permit permit, Deadline deadline, Deadline latest)
+      throws InterruptedException {
     long queuedNanos = System.nanoTime();
     while (true) {
-      boolean isAdmitted = permit.admitted.await(deadline.remainingMs(), MILLISECONDS);
+      long leftMs =
+          Math.min(deadline.remainingMs(), (latest == null ? deadline : latest).remainingMs());
+      boolean isAdmitted = permit.admitted.await(leftMs, MILLISECONDS);
       long progressMs = NANOSECONDS.toMillis(progressNanos - queuedNanos);
       if (progressMs > permit.postponedMs) {
         deadline.postpone(progressMs - permit.postponedMs);
         permit.postponedMs = progressMs;
+      }
+      if (latest != null && latest.hasPassed()) {
+        throw failure == null && progressMs > 0 ? CallFailedException.tooLate() : lastFailure();
       }
       if (isAdmitted) {
         return;
@@ -168,16 +231,21 @@ final class Window {
     if (queues.get(permit.lane).remove(permit)) {
       queued--;
     } else {
-      permit.leave(Signal.NONE);
+      permit.free();
     }
+  }
+
+  /** Grows with the distance, because most attempts of a distant client are on their way. */
+  private long limit() {
+    return Math.min(NEAR_LIMIT * Math.max(fastestMs / NEAR_LATENCY_MS, 1), FAR_LIMIT);
   }
 
   private boolean hasRoom(Lane lane) {
     if (lane == Lane.CLEANUP) {
-      return permits[lane.ordinal()] < Math.min((int) size, ATTEMPTS_MAX);
+      return permits[lane.ordinal()] < Math.min((int) size, limit());
     }
     // New work must not wait to learn that its client is closed.
-    return lane == Lane.IMMEDIATE || closing || (inUse() < (int) size && newWork() < ATTEMPTS_MAX);
+    return lane == Lane.IMMEDIATE || closing || (inUse() < (int) size && newWork() < limit());
   }
 
   private int newWork() {
@@ -191,15 +259,17 @@ final class Window {
   private void admit(Permit permit) {
     permits[permit.lane.ordinal()]++;
     permit.admittedGeneration = generation;
-    permit.inOutage = failure != null;
+    permit.showsDistance = hasCompleted;
     if (permit.lane != Lane.IMMEDIATE) {
       admittedNanos = System.nanoTime();
     }
   }
 
   private void admitFirst(Lane lane) {
-    Permit first = queues.get(lane).poll();
-    if (first != null) {
+    Set<Permit> queue = queues.get(lane);
+    if (!queue.isEmpty()) {
+      Permit first = queue.iterator().next();
+      queue.remove(first);
       queued--;
       admit(first);
       first.admitted.countDown();
@@ -208,52 +278,65 @@ final class Window {
 
   private void admitQueued() {
     for (Lane lane : QUEUED) {
-      while (hasRoom(lane) && !queues.get(lane).isEmpty()) {
+      while (queued > 0 && hasRoom(lane) && !queues.get(lane).isEmpty()) {
         admitFirst(lane);
       }
     }
   }
 
-  private synchronized void free(Permit permit, Signal signal, CallFailedException cause) {
-    if (permit.hasLeft) {
-      return;
-    }
-    permit.hasLeft = true;
-    if (signal.isProgress()) {
-      failure = null;
-      progressNanos = System.nanoTime();
-    } else if (signal == Signal.FAILURE || signal == Signal.TIMEOUT) {
-      failure = cause;
-    }
+  private void vacate(Permit permit) {
     if (permit.admittedGeneration == generation) {
-      int inUse = inUse();
       permits[permit.lane.ordinal()]--;
-      // Urgent calls pass the node's queue, so they say nothing about the new work in it.
-      if (signal != Signal.PROMPT || permit.lane.isNewWork() || newWork() == 0) {
-        adjust(signal, inUse);
-      }
-    }
-    if (queued > 0) {
       admitQueued();
     }
   }
 
-  private void adjust(Signal signal, int inUse) {
-    if (signal == Signal.PROMPT) {
-      size = Math.min(size + 1, SIZE_MAX);
-    } else if (signal == Signal.LATE || signal == Signal.OVERLOADED) {
-      // Only the part of the window that is in use has caused the queue.
-      size = Math.max(Math.min(size, 2.0 * inUse) - 0.5, SIZE_MIN);
-      shrunkNanos = System.nanoTime();
-    } else if (signal == Signal.TIMEOUT) {
-      shrunkNanos = System.nanoTime();
-      if (size > SIZE_MIN) {
-        // The other attempts count as lost. At a dead node, they would delay the failover.
-        size = SIZE_MIN;
-        Arrays.fill(permits, 0);
-        generation++;
-      }
+  private void endPauses() {
+    while (!pausing.isEmpty() && msSince(pausing.peek().failedNanos) >= FAILURE_PAUSE_MS) {
+      vacate(pausing.remove());
     }
+  }
+
+  private void noteCompletion(Permit permit, long tookMs, boolean isCongested) {
+    failure = null;
+    progressNanos = System.nanoTime();
+    hasCompleted = true;
+    if (!isCongested && permit.showsDistance && (fastestMs == 0 || tookMs < fastestMs)) {
+      fastestMs = Math.max(tookMs, 1);
+    }
+    if (permit.admittedGeneration != generation) {
+      admitQueued(); // The limit may have grown.
+    } else if (isCongested && tookMs > fastestMs + QUEUEING_DELAY_MAX_MS) {
+      shrink();
+    } else if (!isCongested || permit.lane.isNewWork()) { // Others pass the node's queue.
+      size = queued > 0 ? Math.min(size + 1, OPEN) : OPEN;
+    }
+  }
+
+  private void noteFailure(Permit permit, long tookMs, CallFailedException cause) {
+    failure = cause;
+    if (permit.admittedGeneration != generation) {
+      return;
+    }
+    if (cause.isTimeout() && tookMs >= Calls.ATTEMPT_MS && size > SIZE_MIN) {
+      // The other attempts count as lost. At a dead node, they would delay the failover.
+      size = SIZE_MIN;
+      Arrays.fill(permits, 0);
+      generation++;
+    } else {
+      shrink();
+    }
+  }
+
+  /** Starts from the part of the window that is in use, because only that has caused the queue. */
+  private void shrink() {
+    size = Math.max(Math.min(size, 2.0 * inUse()) - 0.5, SIZE_MIN);
+  }
+
+  /** Leaves only the limits of the lanes. */
+  synchronized void open() {
+    size = OPEN;
+    admitQueued();
   }
 
   synchronized int size() {
@@ -264,31 +347,40 @@ final class Window {
     return queued > 0;
   }
 
-  /** Returns whether the client has more calls than the smallest window admits. */
-  synchronized boolean isInUse() {
-    return inUse() > SIZE_MIN || queued > 0;
+  /** Returns whether an attempt has failed, and none has completed since. */
+  boolean isInOutage() {
+    CallFailedException last = failure;
+    return last != null && !last.isOverload();
+  }
+
+  /** Gives the permits that are due, and returns whether calls still wait. */
+  synchronized boolean tick() {
+    endPauses();
+    if (queued == 0) {
+      nextPersist = null;
+    } else if (nextPersist.hasPassed()) {
+      nextPersist = Deadline.after(PERSIST_MS);
+      persist();
+    }
+    return nextPersist != null;
   }
 
   /**
    * Admits one attempt of each lane if there was none for a second, like the persist timer of TCP.
    * A few long attempts at a dead node would otherwise hide that the cluster is back.
    */
-  synchronized void tick() {
-    if (queued > 0 && nextPersist.hasPassed()) {
-      nextPersist = Deadline.after(PERSIST_MS);
-      if (msSince(admittedNanos) >= PERSIST_MS) {
-        for (Lane lane : QUEUED) {
-          admitFirst(lane);
-        }
+  private void persist() {
+    if (msSince(admittedNanos) >= PERSIST_MS) {
+      for (Lane lane : QUEUED) {
+        admitFirst(lane);
       }
     }
   }
 
-  /** Restores the largest size, for the last releases of a client. */
+  /** Opens the window, for the last releases of a client. */
   synchronized void beginClosing() {
     closing = true;
-    size = SIZE_MAX;
-    admitQueued();
+    open();
   }
 
   private static long msSince(long nanos) {

@@ -69,24 +69,23 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
     checkAtLeast(required("configuration", configuration));
     Duration ttl =
-        Collections.min(
-            List.of(TTL_MAX, Collections.max(List.of(TTL_MIN, configuration.getLockAtMostFor()))));
+        Collections.min(List.of(TTL_MAX, longer(TTL_MIN, configuration.getLockAtMostFor())));
     Instant now = ClockProvider.now();
     Duration atLeast = restAtLeast(configuration, now);
     Duration atMost =
         rest(now, configuration.getLockAtMostUntil(), configuration.getLockAtMostFor());
-    var options =
-        HoldOptions.defaults()
-            .withTtl(ttl)
-            .withAtMost(Collections.max(List.of(AT_MOST_MIN, atMost)));
-    try {
+    var options = HoldOptions.defaults().withTtl(ttl).withAtMost(longer(AT_MOST_MIN, atMost));
+    if (!configuration.getLockAtLeastFor().isZero()) {
+      // Only a minimum makes the hold a scheduled job, so it gets one however little is left.
       // In ShedLock, lockAtLeastFor also applies after a failure.
-      Lease lease =
-          client.hold(
-              configuration.getName(),
-              atLeast.compareTo(TTL_MIN) < 0
-                  ? options
-                  : options.withAtLeast(atLeast).withKeepAfterFailure(true));
+      options =
+          options
+              .withAtLeast(longer(TTL_MIN, atLeast))
+              .withAtMost(longer(TTL_MIN, atMost))
+              .withKeepAfterFailure(true);
+    }
+    try {
+      Lease lease = client.hold(configuration.getName(), options);
       if (atLeast.compareTo(TTL_MIN) < 0) {
         lease.moveAtLeast(atLeast);
       }
@@ -109,6 +108,10 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
       throw new InvalidArgumentException(
           "lockAtLeastFor", "must be at most 24 h, but is " + configuration.getLockAtLeastFor());
     }
+  }
+
+  private static Duration longer(Duration one, Duration other) {
+    return one.compareTo(other) >= 0 ? one : other;
   }
 
   private static Duration restAtLeast(LockConfiguration configuration, Instant now) {

@@ -55,21 +55,46 @@ class BusyHostTest {
         .collect(Collectors.toSet());
   }
 
-  /** Makes a first call, and lets the client continue once the call has been given more time. */
+  /**
+   * Makes more first calls than can watch the survey, and lets the client continue once one has
+   * been given more time. They are scheduled jobs, whose latest time must move with the deadline.
+   */
   private static void assertStartIsExcluded(
       ClientOptions options, Channels channels, CountDownLatch loaded) throws Exception {
     var calls = new Calls(options, options.endpoints, channels);
     try {
-      Deadline deadline = Deadline.after(60_000);
-      var call = new FutureTask<>(() -> calls.inspect("r", deadline));
-      Threads.daemon("first", call).start();
-      eventually(() -> deadline.remainingMs() + deadline.elapsedMs() > 60_200);
+      var batch = new ArrayList<Call<?, ?>>();
+      var tasks = new ArrayList<FutureTask<?>>();
+      while (batch.size() < Window.NEAR_LIMIT + 10) {
+        var call =
+            new Call<>(Rpc.INSPECT, InspectRequest::getDefaultInstance, Deadline.after(60_000));
+        call.latest = Deadline.after(60_000);
+        var task = new FutureTask<>(() -> calls.run(call));
+        Thread caller = Threads.daemon("first", task);
+        caller.start();
+        batch.add(call);
+        tasks.add(task);
+        while (caller.getState() != Thread.State.TIMED_WAITING) {
+          Thread.yield();
+        }
+      }
+      long beforeMs = lengthMs(batch.get(0).deadline);
+      eventually(() -> lengthMs(batch.get(0).deadline) > beforeMs + 400);
       loaded.countDown();
-      call.get();
+      for (var task : tasks) {
+        task.get();
+      }
+      for (var call : batch) {
+        assertTrue(lengthMs(call.deadline) > 60_000 && lengthMs(call.latest) > 60_000);
+      }
     } finally {
       loaded.countDown();
       calls.close();
     }
+  }
+
+  private static long lengthMs(Deadline deadline) {
+    return deadline.elapsedMs() + deadline.remainingMs();
   }
 
   @Test
@@ -228,15 +253,15 @@ class BusyHostTest {
     cluster.on(InspectRequest.class, request -> FakeCluster.SILENCE);
     Deadline firstTimeout = Deadline.after(0);
     var calls = new ArrayList<FutureTask<LockState>>();
-    for (int i = 0; i < 2 * Window.ATTEMPTS_MAX; i++) {
+    for (int i = 0; i < 2 * Window.NEAR_LIMIT; i++) {
       calls.add(new FutureTask<>(() -> client.inspect("s")));
       Threads.daemon("burst", calls.get(i)).start();
     }
-    eventually(() -> cluster.requests(InspectRequest.class).size() >= Window.ATTEMPTS_MAX);
+    eventually(() -> cluster.requests(InspectRequest.class).size() >= Window.NEAR_LIMIT);
     assertRenewed(lease);
     int sent = cluster.requests(InspectRequest.class).size();
     long rounds = 1 + firstTimeout.elapsedMs() / Calls.ATTEMPT_MS;
-    assertTrue(sent <= rounds * Window.ATTEMPTS_MAX, sent + " calls");
+    assertTrue(sent <= rounds * Window.NEAR_LIMIT, sent + " calls");
     cluster.setOutage(false);
     for (var call : calls) {
       call.get();

@@ -113,6 +113,11 @@ public final class FakeCluster implements AutoCloseable {
 
   volatile long leaderId;
 
+  /** What the nodes say about themselves. Without touch, a timeout is taken for a failure. */
+  volatile boolean inTouch;
+
+  volatile boolean congested;
+
   /** Delays the responses to single calls that change state, as slow disks do. */
   volatile long commitMs;
 
@@ -254,6 +259,7 @@ public final class FakeCluster implements AutoCloseable {
     return ResponseHeader.newBuilder()
         .setClusterId(ids.get(node))
         .setIssuer("test")
+        .setCongested(congested)
         .setNodeId(node + 1 + nodeIdOffset)
         .setAppliedIndex(calls.size())
         .setLeader(Leader.newBuilder().setNodeId(leaderId).setAddress(leader))
@@ -409,7 +415,7 @@ public final class FakeCluster implements AutoCloseable {
         cluster,
         node,
         Rpc.STATUS,
-        request -> StatusResponse.newBuilder().setFloor(lastToken.get()));
+        request -> StatusResponse.newBuilder().setFloor(lastToken.get()).setInTouch(inTouch));
     try {
       return NettyServerBuilder.forAddress(new InetSocketAddress(ip(node), port), credentials)
           .directExecutor()

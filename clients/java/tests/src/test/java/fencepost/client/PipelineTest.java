@@ -18,6 +18,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -37,8 +38,8 @@ class PipelineTest {
     var options = ClientOptions.defaults();
     options.wallClock = cluster.clock();
     channels = NetworkChannels.create(options);
-    connection =
-        new Connection(channels, cluster.address(0), cluster.address(0), new QueueingDelay());
+    var lastHeader = new AtomicReference<>(cluster.header(0));
+    connection = new Connection(channels, cluster.address(0), cluster.address(0), lastHeader);
     cluster.onStream = stream -> {};
     settle();
   }

@@ -1,37 +1,26 @@
 package fencepost.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import io.grpc.ManagedChannel;
 import io.grpc.Status;
-import java.time.InstantSource;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** How often timeouts open a new connection to a node. */
+/** When timeouts open a new connection to a node. */
 @Timeout(120)
 class ReconnectTest {
   private final FakeCluster cluster = new FakeCluster();
   private final Channels network = NetworkChannels.create(ClientOptions.defaults());
   private final AtomicInteger opened = new AtomicInteger();
   private final Channels channels =
-      new Channels() {
-        @Override
-        public ManagedChannel open(String endpoint, String address) {
-          opened.incrementAndGet();
-          return network.open(endpoint, address);
-        }
-
-        @Override
-        public InstantSource wallClock() {
-          return cluster.clock();
-        }
+      (endpoint, address) -> {
+        opened.incrementAndGet();
+        return network.open(endpoint, address);
       };
   private final Node node = new Node(cluster.address(0), cluster.address(0), channels);
 
@@ -56,60 +45,27 @@ class ReconnectTest {
   }
 
   @Test
-  void onlyUrgentCallsReplaceOneConnectionAfterTheOther() throws Exception {
-    Deadline shortestPause = Deadline.after(1_000);
+  void timeoutReplacesASilentConnection() throws Exception {
     timeOut(true);
     assertEquals(2, opened.get());
     FakeCluster.eventually(Deadline.after(500)::hasPassed);
-    timeOut(true);
-    assertTrue(opened.get() == 2 || shortestPause.hasPassed());
-
-    FakeCluster.eventually(Deadline.after(500)::hasPassed);
-    int before = opened.get();
     timeOut(false);
-    assertEquals(before + 1, opened.get());
-  }
-
-  @Test
-  void silentConnectionGetsTimeToAnswerWhileANodeIsCongested() throws Exception {
-    node.reprieveMs = 100_000;
-    timeOut(false);
-    assertEquals(1, opened.get());
-    node.reprieveMs = 0;
-    node.isUsable();
-    assertEquals(2, opened.get());
-  }
-
-  @Test
-  void pauseDoublesUpToALimitAndStartsAgainAfterAMinute() {
-    var limit = new ReconnectLimit(cluster.clock());
-    assertTrue(limit.allows());
-    for (int run = 0; run < 2; run++) {
-      for (long seconds : new long[] {1, 2, 4, 8, 16, 16}) {
-        Deadline real = Deadline.after(seconds * 1_000);
-        limit.noteConnection();
-        cluster.advanceMs(seconds * 1_000 - 1);
-        assertTrue(!limit.allows() || real.hasPassed());
-        cluster.advanceMs(seconds * 1_000 + 1);
-        assertTrue(limit.allows());
-      }
-      cluster.advanceMinutes(1);
-    }
+    assertEquals(3, opened.get());
   }
 
   @Test
   void newWorkGivesAHandshakeFiveSeconds() throws Exception {
-    var connection = new Connection(channels, cluster.address(0), cluster.address(0), node.delay);
+    var connection =
+        new Connection(channels, cluster.address(0), cluster.address(0), node.lastHeader);
     try {
       Deadline handshake = Deadline.after(5_000);
       connection.connect();
       FakeCluster.eventually(
           () -> {
             connection.suspectIfSilentSince(System.nanoTime(), true);
-            return connection.isSuspectForNewWork();
+            return connection.isSuspect();
           });
       assertTrue(handshake.hasPassed());
-      assertFalse(connection.isSuspect());
     } finally {
       connection.close();
     }

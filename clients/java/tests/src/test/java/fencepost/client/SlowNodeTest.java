@@ -16,14 +16,12 @@ import fencepost.v1.IssuerOuterClass.ReleaseRequest;
 import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.WatchRequest;
-import io.grpc.Context;
 import io.grpc.Status;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.LongStream;
-import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -36,7 +34,6 @@ class SlowNodeTest {
   private static final long LONG_MS = 100_000;
   private static final Throwable OVERLOADED =
       FakeCluster.error(Status.RESOURCE_EXHAUSTED, "OVERLOADED", Map.of("retry_after_ms", "50"));
-  private static final Throwable NO_LEADER = FakeCluster.error(Status.UNAVAILABLE, Map.of());
   private static final Throwable RECALL =
       FakeCluster.error(
           Status.UNAVAILABLE,
@@ -90,7 +87,7 @@ class SlowNodeTest {
 
   private static Call<?, ?> renewal() {
     return new Call<>(Rpc.RENEW, RenewRequest::getDefaultInstance, Deadline.after(LONG_MS))
-        .urgent(Lane.NONE, Calls.ATTEMPT_MS);
+        .urgent(Lane.RENEWAL, Calls.ATTEMPT_MS);
   }
 
   private static Call<?, ?> claim() {
@@ -172,71 +169,69 @@ class SlowNodeTest {
 
   @Test
   void timeoutFollowsTheLastCompletedCallForTenSeconds() {
-    calls.timeouts.noteLatency(2_000);
-    assertEquals(3_000, calls.timeouts.silenceMs(newWork(), node));
-    calls.timeouts.noteLatency(LONG_MS);
-    assertEquals(5_000, calls.timeouts.silenceMs(newWork(), node));
-    assertEquals(2_000, calls.timeouts.silenceMs(claim(), node));
-    cluster.advanceMs(10_000);
-    assertEquals(1_000, calls.timeouts.silenceMs(newWork(), node));
+    calls.timeouts.noteLatency(2_000, System.nanoTime());
+    assertEquals(4_000, calls.timeouts.silenceMs(newWork()));
+    calls.timeouts.noteLatency(LONG_MS, System.nanoTime());
+    assertEquals(5_000, calls.timeouts.silenceMs(newWork()));
+    assertEquals(2_000, calls.timeouts.silenceMs(claim()));
+    calls.timeouts.noteLatency(LONG_MS, System.nanoTime() - 10_000_000_000L);
+    assertEquals(1_000, calls.timeouts.silenceMs(newWork()));
   }
 
   @Test
   void slowResponseLengthensNoTimeoutOfARenewalOrAProbe() throws Exception {
     cluster.on(ListRequest.class, request -> after(800, null));
     calls.run(newWork());
-    assertTrue(calls.timeouts.silenceMs(newWork(), node) >= 1_200);
+    assertTrue(calls.timeouts.silenceMs(newWork()) >= 1_600);
 
     Call<?, ?> renewal = renewal();
     calls.attempt(renewal);
     assertEquals(1, timeoutSeconds(renewal));
-    calls.timeouts.noteLatency(LONG_MS);
+    calls.timeouts.noteLatency(LONG_MS, System.nanoTime());
     Call<?, ?> waiter = waiter();
     calls.attempt(waiter);
     assertEquals(500, waiter.lastAttempt.probeMs);
-    assertEquals(5_000, calls.timeouts.silenceMs(newWork(), node));
-  }
-
-  /** Records a Status that has taken this long. */
-  private void noteStatus(long ms) {
-    node.delay.noteCall(System.nanoTime());
-    node.delay.noteStatus(System.nanoTime() - ms * 1_000_000, cluster.header(here));
+    assertEquals(5_000, calls.timeouts.silenceMs(newWork()));
   }
 
   @Test
-  void queueingDelayLengthensTheTimeoutOfNewWorkButNotOfAClaim() {
-    calls.timeouts.noteLatency(0);
-    noteStatus(1_000);
-    assertTrue(calls.timeouts.silenceMs(newWork(), node) >= 3_000);
-    assertEquals(500, calls.timeouts.silenceMs(claim(), node));
-    calls.tick();
-    assertTrue(calls.router.after(node).next().reprieveMs >= 3_000);
-  }
-
-  @Test
-  void callsReturnToALeaderThatAnswersLate() throws Exception {
-    cluster.leader = node.address;
-    Node follower = calls.router.failed(node, 0).next();
-    calls.router.answered(follower, cluster.header(there));
-    assertSame(follower, calls.router.current());
-    eventually(() -> node.avoided.elapsedMs() >= 100);
-    noteStatus(1_000);
-    calls.router.answered(follower, cluster.header(there));
-    assertSame(node, calls.router.current());
-  }
-
-  @Test
-  void timeoutAtASilentNodeMeasuresItsDelayAndShortensTheNextAttempt() throws Exception {
+  void callsReturnToALeaderThatIsCongested() throws Exception {
+    nameLeader(here);
+    cluster.inTouch = true;
+    cluster.congested = true;
     answerHere(ListRequest.class, SILENCE);
-    eventually(() -> !isSlow());
-    cluster.calls.clear();
+    fail(newWork());
+    assertEquals(Window.SIZE_MIN, calls.window.size());
+    eventually(() -> node.avoided.hasPassed() && node.avoided.elapsedMs() < 5_000);
+  }
+
+  @Test
+  void promptAnswerAfterATimeoutShowsSlowDisks() throws Exception {
+    cluster.inTouch = true;
+    cluster.on(ListRequest.class, request -> SILENCE);
+    Deadline prompt;
+    do { // On a busy machine, an answer can be late.
+      calls.timeouts.noteLatency(0, System.nanoTime());
+      node = calls.router.current();
+      fail(newWork());
+      prompt = Deadline.after(500);
+      while (!prompt.hasPassed() && calls.window.size() < Window.OPEN) {
+        Thread.sleep(5);
+      }
+    } while (calls.window.size() < Window.OPEN);
+    assertTrue(calls.timeouts.silenceMs(newWork()) >= 2_000);
+    assertTrue(node.avoided.remainingMs() + node.avoided.elapsedMs() >= 4_999);
+  }
+
+  @Test
+  void timeoutAtANodeWithoutTouchCollapsesTheWindowAndShortensTheNextAttempt() throws Exception {
+    answerHere(ListRequest.class, SILENCE);
     Call<?, ?> work = newWork();
     fail(work);
     assertEquals(5, timeoutSeconds(work));
-    assertEquals(Window.SIZE_MIN, calls.window.size());
-    assertEquals(Lane.IMMEDIATE, work.nextLane());
     eventually(() -> nodesOf(StatusRequest.class).contains(here));
-    calls.timeouts.noteLatency(0);
+    assertEquals(Window.SIZE_MIN, calls.window.size());
+    calls.timeouts.noteLatency(0, System.nanoTime());
     calls.attempt(work);
     assertEquals(1, timeoutSeconds(work));
   }
@@ -299,7 +294,6 @@ class SlowNodeTest {
           answerHere(ListRequest.class, SILENCE);
           Call<?, ?> work = newWork();
           assertTrue(fail(work).isTimeout());
-          assertTrue(work.needsBudget);
           cluster.script = call -> null;
           calls.run(work);
           assertEquals(List.of(here, here), nodesOf(ListRequest.class));
@@ -325,9 +319,7 @@ class SlowNodeTest {
     whileCompleting(
         () -> {
           answerHere(RenewRequest.class, SILENCE);
-          Call<?, ?> renewal = renewal();
-          calls.run(renewal);
-          assertFalse(renewal.needsBudget);
+          calls.run(renewal());
           assertEquals(List.of(here, there), nodesOf(RenewRequest.class));
 
           answerHere(ReleaseRequest.class, SILENCE);
@@ -383,53 +375,8 @@ class SlowNodeTest {
   void completionBeforeAnAttemptDoesNotExcuseItsTimeout() throws Exception {
     answerHere(RenewRequest.class, SILENCE);
     nodeInUse();
-    eventually(() -> !isSlow());
-    assertTrue(fail(renewal().urgent(Lane.NONE, 50)).isTimeout());
+    assertTrue(fail(renewal().urgent(Lane.RENEWAL, 50)).isTimeout());
     assertEquals(cluster.address(there), calls.router.current().address);
-  }
-
-  @Test
-  void slowCompletionKeepsNodeAndStreamForFiveSeconds() throws Exception {
-    cluster.onStream = stream -> {};
-    Attempt<?, ?> opening;
-    do {
-      opening = sendAcquire();
-      opening.await();
-    } while (!opening.isOnStream());
-    FakeStream stream = cluster.streams.get(cluster.streams.size() - 1);
-    stream.stuck = true;
-    int sent = stream.requests.size();
-    Attempt<?, ?> slow = sendAcquire();
-    eventually(() -> stream.requests.size() > sent);
-    Thread.sleep(1_250);
-    stream.answer(stream.last());
-    slow.await();
-    Thread.sleep(1_000);
-    for (boolean isExcused : List.of(true, false)) {
-      eventually(() -> isSlow() == isExcused);
-      Attempt<?, ?> late = sendAcquire();
-      assertTrue(late.isOnStream());
-      node.status(LONG_MS).get(); // With this sign of life, the connection stays.
-      late.fail(Status.DEADLINE_EXCEEDED.asException());
-      answerHere(RenewRequest.class, FakeCluster.error(Status.DEADLINE_EXCEEDED, Map.of()));
-      assertTrue(fail(renewal()).isTimeout());
-      assertEquals(isExcused, calls.router.current() == node);
-      assertEquals(isExcused, sendAcquire().isOnStream());
-    }
-  }
-
-  /** Returns whether a timeout would be excused without another completion. */
-  private boolean isSlow() {
-    var attempt = Node.statusAttempt(LONG_MS);
-    node.send(attempt, false);
-    return attempt.isTimeoutExcused();
-  }
-
-  private Attempt<?, ?> sendAcquire() {
-    var request = AcquireRequest.newBuilder().setResource("r").setTtlMs(LONG_MS).build();
-    var attempt = new Attempt<>(Context.ROOT, Rpc.ACQUIRE, request, any -> true, LONG_MS, 0);
-    node.send(attempt, true);
-    return attempt;
   }
 
   @Test
@@ -448,7 +395,7 @@ class SlowNodeTest {
     Call<?, ?> work = newWork();
     for (int i = 0; i < 3; i++) {
       fail(work);
-      assertTrue(work.pauseMs >= 50 && work.needsBudget);
+      assertTrue(work.pauseMs >= 50);
     }
     assertEquals(Window.SIZE_MIN, calls.window.size());
     assertEquals(List.of(here, here, here), nodesOf(ListRequest.class));
@@ -510,96 +457,14 @@ class SlowNodeTest {
   }
 
   @Test
-  void failoverNeedsTheBudgetOnlyAfterASecond() throws Exception {
-    cluster.script = call -> NO_LEADER;
-    Call<?, ?> work = newWork();
-    Call<?, ?> renewal = renewal();
-    Call<?, ?> cleanup = newWork();
-    cleanup.lane = Lane.CLEANUP;
-    assertTrue(fail(work).isTimeout() || !work.needsBudget);
-    fail(renewal);
-    fail(cleanup);
-    eventually(Deadline.after(1_000)::hasPassed);
-    List.of(work, renewal, cleanup).forEach(this::fail);
-    assertTrue(work.needsBudget);
-    assertFalse(renewal.needsBudget || cleanup.needsBudget);
-  }
-
-  @Test
-  void waitersWatchesAndRenewalsOfTicketsNeedNoBudgetInAnOutage() {
-    cluster.script = call -> NO_LEADER;
-    var watch = new Call<>(Rpc.WATCH, WatchRequest::getDefaultInstance, Deadline.after(LONG_MS));
-    var ticket = new Call<>(Rpc.RENEW, RenewRequest::getDefaultInstance, Deadline.after(LONG_MS));
-    for (Call<?, ?> call : List.of(waiter(), watch, ticket)) {
-      call.freeRetries = Deadline.after(0);
-      fail(call);
-      assertFalse(call.needsBudget);
-    }
-  }
-
-  @Test
-  void waiterNeedsTheBudgetOnlyWhileItCannotHaveAPosition() {
+  void waiterPassesTheWindowOnlyOnceItCanHaveAPosition() {
     Call<?, ?> waiter = waiter();
     cluster.on(AcquireRequest.class, request -> OVERLOADED);
     fail(waiter);
-    assertTrue(waiter.needsBudget);
+    assertEquals(Lane.BEGUN, waiter.nextLane());
     cluster.on(AcquireRequest.class, request -> Status.UNAVAILABLE.asException());
     fail(waiter);
-    cluster.on(AcquireRequest.class, request -> OVERLOADED);
-    fail(waiter);
-    assertFalse(waiter.needsBudget);
-  }
-
-  /** Empties a budget, and returns how many retries it had. */
-  private static int drain(RetryBudget budget) {
-    int retries = 0;
-    while (budget.takeOrPauseMs(newWork()) == 0) {
-      retries++;
-    }
-    return retries;
-  }
-
-  @Test
-  void completedCallsAndTimeRefillTheBudget() throws Exception {
-    Deadline since = Deadline.after(0);
-    int full = drain(calls.budget);
-    assertTrue(full >= 100 && full <= 101 + since.elapsedMs() / 200);
-    for (int i = 0; i < 30; i++) {
-      nodeInUse();
-    }
-    assertTrue(drain(calls.budget) >= 30);
-    eventually(() -> drain(calls.budget) > 0);
-  }
-
-  @Test
-  void emptyBudgetAllowsOneAttemptInTheLastSecond() {
-    var budget = new RetryBudget();
-    var late = new Call<>(Rpc.LIST, ListRequest::getDefaultInstance, Deadline.after(1_000));
-    while (!late.hadLastChance) {
-      assertEquals(0, budget.takeOrPauseMs(late));
-    }
-    long pauseMs;
-    do {
-      pauseMs = budget.takeOrPauseMs(late);
-    } while (pauseMs == 0);
-    assertTrue(pauseMs >= 250 && pauseMs <= 500);
-  }
-
-  @Test
-  void emptyBudgetSlowsRetriesButEndsNoCall() throws Exception {
-    cluster.on(ListRequest.class, request -> OVERLOADED);
-    Deadline since = Deadline.after(0);
-    drain(calls.budget);
-    var works =
-        Stream.generate(() -> new FutureTask<>(() -> calls.run(newWork()))).limit(20).toList();
-    works.forEach(work -> Threads.daemon("work", work).start());
-    eventually(() -> nodesOf(ListRequest.class).size() >= works.size() + 10);
-    int retries = nodesOf(ListRequest.class).size() - works.size();
-    assertTrue(retries <= 1 + since.elapsedMs() / 200, retries + " retries");
-    cluster.script = call -> null;
-    for (var work : works) {
-      work.get();
-    }
+    assertEquals(Lane.IMMEDIATE, waiter.nextLane());
   }
 
   @Test
@@ -615,7 +480,7 @@ class SlowNodeTest {
     waiter.warning = Deadline.after(0);
     assertFalse(fail(waiter).isOutage());
     assertEquals(0, waiter.pauseMs);
-    assertFalse(waiter.needsBudget || waiter.warning.hasPassed());
+    assertFalse(waiter.warning.hasPassed());
     cluster.script = call -> null;
     calls.attempt(waiter);
     assertTrue(waiter.lastAttempt.isOnStream());
