@@ -27,7 +27,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("header", "role", "term", "last_log_index", "committed_index", "applied_index", "snapshot_index", "purged_index", "live_leases", "floor", "last_token", "state_hash", "members", "version", "uptime_ms", "in_touch", "waiters", "waiters_max", "waiting_calls", "live_leases_max", "watchers", "watchers_max", "history_oldest_index", "history_bytes", "connections", "connections_max", "calls", "calls_max", "leases_bytes", "leases_bytes_max", "tls_expires_at", "access_file_hash", "avoids_leading", "is_promoted_automatically", "warnings", "faults", "why_no_grants")
+    __slots__ = ("header", "role", "term", "last_log_index", "committed_index", "applied_index", "snapshot_index", "purged_index", "live_leases", "floor", "last_token", "state_hash", "members", "version", "uptime_ms", "in_touch", "waiters", "waiters_max", "waiting_calls", "live_leases_max", "watchers", "watchers_max", "history_oldest_index", "history_bytes", "connections", "connections_max", "calls", "calls_max", "leases_bytes", "leases_bytes_max", "tls_expires_at", "access_file_hash", "avoids_leading", "is_promoted_automatically", "warnings", "faults", "why_no_grants", "backlog")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -65,6 +65,7 @@ class StatusResponse(_message.Message):
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     FAULTS_FIELD_NUMBER: _ClassVar[int]
     WHY_NO_GRANTS_FIELD_NUMBER: _ClassVar[int]
+    BACKLOG_FIELD_NUMBER: _ClassVar[int]
     header: _issuer_pb2.ResponseHeader
     role: Role
     term: int
@@ -102,7 +103,8 @@ class StatusResponse(_message.Message):
     warnings: _containers.RepeatedScalarFieldContainer[str]
     faults: _containers.RepeatedScalarFieldContainer[str]
     why_no_grants: str
-    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., last_log_index: _Optional[int] = ..., committed_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., live_leases: _Optional[int] = ..., floor: _Optional[int] = ..., last_token: _Optional[int] = ..., state_hash: _Optional[str] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., in_touch: bool = ..., waiters: _Optional[int] = ..., waiters_max: _Optional[int] = ..., waiting_calls: _Optional[int] = ..., live_leases_max: _Optional[int] = ..., watchers: _Optional[int] = ..., watchers_max: _Optional[int] = ..., history_oldest_index: _Optional[int] = ..., history_bytes: _Optional[int] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., calls: _Optional[int] = ..., calls_max: _Optional[int] = ..., leases_bytes: _Optional[int] = ..., leases_bytes_max: _Optional[int] = ..., tls_expires_at: _Optional[int] = ..., access_file_hash: _Optional[int] = ..., avoids_leading: bool = ..., is_promoted_automatically: bool = ..., warnings: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., why_no_grants: _Optional[str] = ...) -> None: ...
+    backlog: int
+    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., last_log_index: _Optional[int] = ..., committed_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., live_leases: _Optional[int] = ..., floor: _Optional[int] = ..., last_token: _Optional[int] = ..., state_hash: _Optional[str] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., in_touch: bool = ..., waiters: _Optional[int] = ..., waiters_max: _Optional[int] = ..., waiting_calls: _Optional[int] = ..., live_leases_max: _Optional[int] = ..., watchers: _Optional[int] = ..., watchers_max: _Optional[int] = ..., history_oldest_index: _Optional[int] = ..., history_bytes: _Optional[int] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., calls: _Optional[int] = ..., calls_max: _Optional[int] = ..., leases_bytes: _Optional[int] = ..., leases_bytes_max: _Optional[int] = ..., tls_expires_at: _Optional[int] = ..., access_file_hash: _Optional[int] = ..., avoids_leading: bool = ..., is_promoted_automatically: bool = ..., warnings: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., why_no_grants: _Optional[str] = ..., backlog: _Optional[int] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ("node_id", "instance_id", "peer_address", "client_address", "voter", "matched_index", "last_contact_ms")

@@ -60,20 +60,22 @@ WATCH_EVENT_KIND_PLACE_SUPERSEDED: WatchEventKind
 WATCH_EVENT_KIND_DETACHED: WatchEventKind
 
 class ResponseHeader(_message.Message):
-    __slots__ = ("cluster_id", "issuer", "applied_index", "leader", "node_id", "why_no_part")
+    __slots__ = ("cluster_id", "issuer", "applied_index", "leader", "node_id", "why_no_part", "congested")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     ISSUER_FIELD_NUMBER: _ClassVar[int]
     APPLIED_INDEX_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     WHY_NO_PART_FIELD_NUMBER: _ClassVar[int]
+    CONGESTED_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     issuer: str
     applied_index: int
     leader: Leader
     node_id: int
     why_no_part: str
-    def __init__(self, cluster_id: _Optional[str] = ..., issuer: _Optional[str] = ..., applied_index: _Optional[int] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., node_id: _Optional[int] = ..., why_no_part: _Optional[str] = ...) -> None: ...
+    congested: bool
+    def __init__(self, cluster_id: _Optional[str] = ..., issuer: _Optional[str] = ..., applied_index: _Optional[int] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., node_id: _Optional[int] = ..., why_no_part: _Optional[str] = ..., congested: bool = ...) -> None: ...
 
 class Leader(_message.Message):
     __slots__ = ("node_id", "address", "term")
