@@ -87,7 +87,9 @@ def _is_failure(error: BaseException) -> bool:
     """A failure ends a minimum hold. After a kill or an interrupt, it is unknown whether the work is done."""
     if isinstance(error, SystemExit):
         return error.code not in (None, 0)
-    return isinstance(error, Exception | gevent.Timeout)
+    # click and typer end a command with an exception named Exit, also after a success.
+    is_success = type(error).__name__ == "Exit" and getattr(error, "exit_code", None) == 0
+    return isinstance(error, Exception | gevent.Timeout) and not is_success
 
 
 @cache

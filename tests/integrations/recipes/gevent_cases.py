@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+import click
 import fencepost
 import gevent
 import gevent_hold
@@ -81,7 +82,7 @@ def frozen_child() -> Iterator[None]:
 
 @case
 def failure_ends_the_minimum_hold(resource: str) -> None:
-    for error in (KeyError(), SystemExit(1), gevent.Timeout()):
+    for error in (KeyError(), SystemExit(1), click.exceptions.Exit(1), gevent.Timeout()):
         with pytest.raises(type(error)), hold(resource, at_least=LONG, at_most=LONG):
             raise error
         take(resource, wait=PATIENCE)
@@ -92,7 +93,8 @@ def failure_ends_the_minimum_hold(resource: str) -> None:
 
 @case
 def minimum_hold_outlasts_other_ends(resource: str) -> None:
-    for n, (error, keeps) in enumerate([(SystemExit(0), False), (gevent.GreenletExit(), False), (KeyError(), True)]):
+    ends = [(SystemExit(0), False), (click.exceptions.Exit(0), False), (gevent.GreenletExit(), False), (KeyError(), True)]
+    for n, (error, keeps) in enumerate(ends):
         with pytest.raises(type(error)), hold(f"{resource}/{n}", at_least=LONG, at_most=LONG, keep_after_failure=keeps):
             raise error
         with pytest.raises(fencepost.NotAcquiredError):
