@@ -3,7 +3,7 @@ import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from unittest.mock import AsyncMock
+from unittest.mock import Mock
 
 import pytest
 from fake_cluster import PATIENCE, FakeCluster
@@ -13,15 +13,14 @@ from fencepost import (
     Client,
     _clock,
     _connection,
-    _delay,
     _discovery,
-    _flow,
     _fork,
     _node,
     _operation,
     _progress,
     _runtime,
     _stalls,
+    _window,
 )
 
 
@@ -78,10 +77,9 @@ def cluster(monkeypatch, clock):
 
     monkeypatch.setattr(_connection.GrpcConnection, "send", send_patiently)
     # Nor does such a stall make a node seem slow, which would change timeouts and add calls.
-    monkeypatch.setattr(_progress, "SLOW_FACTOR", 0)
-    monkeypatch.setattr(_flow, "_LATENCY_FACTOR", 0)
-    monkeypatch.setattr(_delay, "_IDLE_SECONDS_MAX", PATIENCE)
-    monkeypatch.setattr(_node.Node, "_measure_delay", AsyncMock())
+    monkeypatch.setattr(_progress, "_LATENCY_FACTOR", 0)
+    monkeypatch.setattr(_window, "_NEAR_LATENCY", PATIENCE)
+    monkeypatch.setattr(_node.Connection, "ask", Mock())
     monkeypatch.setattr(_discovery, "_GRACE", PATIENCE)
     monkeypatch.setattr(_operation, "CANCELLED_SECONDS", PATIENCE)
     monkeypatch.setattr(_operation, "FAILED_SECONDS", PATIENCE)

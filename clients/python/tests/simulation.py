@@ -14,16 +14,18 @@ from google.protobuf.message import Message
 
 from fencepost import Client, _clock
 from fencepost._acquisition import Acquisition
+from fencepost._attempt_error import AttemptError, Code
 from fencepost._call import Calls
 from fencepost._cleanup import Cleanup
 from fencepost._connection import GrpcConnection
+from fencepost._holding import SingleHolding, Terms
 from fencepost._limits import Limits
 from fencepost._loop import Loop, complete
-from fencepost._node import Code, Node
+from fencepost._node import Node
 from fencepost._operation import Services
 from fencepost._renewer import Renewer
 from fencepost._slot_callers import SlotCallers
-from fencepost._window import Feedback, Lane
+from fencepost._window import Lane, Permit
 from fencepost.v1 import issuer_pb2 as pb
 from fencepost.v1.cluster_pb2 import StatusResponse
 
@@ -31,6 +33,10 @@ ENDPOINTS = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]
 NEVER = math.inf
 # Longer than any simulation, so that there are no regular renewals.
 TTL = 86_400
+UNAVAILABLE = AttemptError("no leader", Code.UNAVAILABLE, {"reason": "NO_LEADER", "effect": "none"})
+OVERLOADED = AttemptError(
+    "overloaded", Code.RESOURCE_EXHAUSTED, {"reason": "OVERLOADED", "retry_after_ms": "50"}
+)
 
 
 @dataclass(eq=False)
@@ -44,9 +50,13 @@ class Exchange:
     at: float
     response: Any
     has_ended: bool = False
+    error: AttemptError | None = None  # replaces the response
 
     def code(self) -> Code:
-        return Code.OK
+        return self.error.code if self.error else Code.OK
+
+    def cancelled(self) -> bool:
+        return False
 
     def result(self) -> Any:
         return self.response
@@ -93,6 +103,10 @@ class _Connection(GrpcConnection):
         if delay != NEVER:
             done.get_loop().call_later(delay, end)
         return exchange
+
+    def _error(self, call: Any, credentials: object) -> AttemptError:
+        error: AttemptError = call.error
+        return error.with_traceback(None)
 
 
 class Simulation:
@@ -159,23 +173,36 @@ class Simulation:
         await _clock.sleep(after)
         self._loop.now += seconds
 
-    def collapse_window(self) -> None:
-        window = self.calls.window
-        window.leave(window._admit(Lane.NEW), Feedback.TIMEOUT)
+    def take_permit(self, lane: Lane = Lane.NEW) -> Permit:
+        """Takes room in the window, also if there is none."""
+        permit = Permit(self.calls.window, lane)
+        self.calls.window._admit(permit, self.now)
+        return permit
+
+    async def collapse_window(self, after: float = 0) -> None:
+        await _clock.sleep(after)
+        self.take_permit().fail(1, AttemptError("no response", Code.DEADLINE_EXCEEDED))
 
     async def inspect(self, after: float = 0) -> None:
         await _clock.sleep(after)
         await self.calls.call(pb.InspectRequest)
 
-    async def hold(self, wait: float = 0, after: float = 0) -> None:
+    async def hold(self, wait: float = 0, after: float = 0, resource: str = "r") -> None:
         """Acquires a lock, and releases it."""
         await _clock.sleep(after)
-        acquisition = Acquisition(self.services, "r", "holder", TTL, wait, Limits())
+        acquisition = Acquisition(self.services, resource, "holder", TTL, wait, Limits())
         await acquisition.acquire()
         job = acquisition.clean_up()
         assert job
         await job.done.await_done()
         assert not job.was_given_up
+
+    async def take_for_job(self, at_least: float, wait: float = 0, locks: int = 1) -> None:
+        """Acquires the locks of one hold with a minimum, one after another."""
+        holding = SingleHolding(["job"], Terms("holder", TTL, wait, Limits(at_least), 0, 0, True))
+        for _ in range(locks):
+            await holding._take(self.services, "job", wait)
+            holding._parts[-1].stop_renewing()
 
     async def keep_completing(self, until: float) -> None:
         """Calls List every 100 ms."""

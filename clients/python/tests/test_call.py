@@ -9,9 +9,9 @@ from conftest import Clock
 from fake_cluster import PATIENCE, TOKEN, FakeCluster, FakeNode, eventually, fail, hang
 
 from fencepost import CallFailedError, Client, LeaseLostError, _call, _node, _router
+from fencepost._attempt_error import AttemptError, Code
 from fencepost._backoff import Backoff
 from fencepost._fork import gate
-from fencepost._node import AttemptError, Code
 from fencepost.v1.cluster_pb2 import StatusRequest
 
 

@@ -246,7 +246,7 @@ def test_mock_of_sleep_does_not_reach_the_client(cluster, client, monkeypatch):
 
 
 def test_renewal_passes_a_burst(cluster, clock, monkeypatch):
-    monkeypatch.setattr(_window, "CALLS_MAX", 2)
+    monkeypatch.setattr(_window, "NEAR_LIMIT", 2)
     monkeypatch.setattr(_window, "_PERSIST_SECONDS", PATIENCE)
     proceed = threading.Event()
     cluster.script("Inspect", *[lambda _: proceed.wait(PATIENCE) and None] * 20)
@@ -266,7 +266,7 @@ def test_renewal_passes_a_burst(cluster, clock, monkeypatch):
 
 @pytest.mark.parametrize("is_answered", [True, False])
 def test_time_in_the_queue_counts_only_without_answers(monkeypatch, is_answered):
-    monkeypatch.setattr(_window, "CALLS_MAX", 1)
+    monkeypatch.setattr(_window, "NEAR_LIMIT", 1)
     now = [0]
     monkeypatch.setattr(_clock, "monotonic", lambda: now[0])
 
@@ -276,7 +276,9 @@ def test_time_in_the_queue_counts_only_without_answers(monkeypatch, is_answered)
         second = asyncio.create_task(window.enter(lane, _budget.Budget(10)))
         await asyncio.sleep(0)
         now[0] = 11
-        window.leave(first, _window.Feedback.PROMPT if is_answered else None)
+        if is_answered:
+            first.complete(11, is_congested=False)
+        first.free()
         return await second is not None
 
     assert asyncio.run(queue()) == is_answered

@@ -17,7 +17,17 @@ from unittest.mock import Mock
 import pytest
 from fake_cluster import PATIENCE, FakeCluster, eventually, hang
 
-from fencepost import Client, _acceptance, _connection, _fork, _loop, _settings, _threads, _window
+from fencepost import (
+    Client,
+    HoldCancelledError,
+    _acceptance,
+    _connection,
+    _fork,
+    _loop,
+    _settings,
+    _threads,
+    _window,
+)
 
 Background = Callable[..., Future[Any]]
 
@@ -91,7 +101,7 @@ def test_fork_waits_until_the_thread_of_grpc_is_no_longer_kept(
 def test_waiting_hold_leaves_the_calls_in_progress_once(
     cluster: FakeCluster, background: Background, monkeypatch: pytest.MonkeyPatch, is_answered: bool
 ) -> None:
-    monkeypatch.setattr(_window, "CALLS_MAX", 1)
+    monkeypatch.setattr(_window, "NEAR_LIMIT", 1)
     monkeypatch.setattr(_acceptance, "_ACCEPT_SECONDS_MAX", 2 * PATIENCE if is_answered else 0)
     cluster.script("Acquire", None if is_answered else hang)
     with Client(cluster.endpoints, timeout=PATIENCE) as client:
@@ -100,6 +110,47 @@ def test_waiting_hold_leaves_the_calls_in_progress_once(
         background(client.inspect, "r").result(PATIENCE / 2)
         (worker,) = client._runtime._workers.values()
     assert not any(worker.services.calls.window._permits)
+
+
+def test_timer_passes_the_starts_of_a_large_batch() -> None:
+    started: list[None] = []
+    with closing(_loop.Loop()) as loop:
+        for _ in range(1000):
+            loop.call_paced(lambda: started.append(None))
+        loop.call_paced(loop.stop, goes_first=True)
+        loop.run_forever()
+        assert not started
+        loop.call_later(0, loop.stop)
+        loop.run_forever()
+        assert 0 < len(started) < 100
+        loop.call_paced(loop.stop)
+        loop.run_forever()
+    assert len(started) == 1000
+
+
+def test_scheduled_job_and_cancellation_pass_the_starts_of_a_batch(
+    client: Client, background: Background, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def start_only_jobs(loop: _loop.Loop, callback: Callable[[], object], goes_first: bool) -> None:
+        if goes_first:
+            loop.call_soon_threadsafe(callback)
+        else:
+            held_back.append(callback)
+
+    async def give_up() -> None:
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(client.hold("r").aacquire(), 0.01)
+
+    held_back: list[object] = []
+    monkeypatch.setattr(_loop.Loop, "call_paced", start_only_jobs)
+    hold = client.hold("r")
+    cancelled = background(hold.acquire)
+    eventually(lambda: held_back)
+    hold.cancel()
+    assert isinstance(cancelled.exception(PATIENCE), HoldCancelledError)
+    background(asyncio.run, give_up()).result(PATIENCE)
+    background(client.hold("job", at_least=30).acquire).result(PATIENCE)
+    assert len(held_back) == 2
 
 
 def wake_in_one_iteration(loop: _loop.Loop, futures: list[asyncio.Future[None]]) -> None:

@@ -1,9 +1,7 @@
 """A timeout detects a dead node, not a long queue."""
 
 import pytest
-from simulation import NEVER, Exchange, Script, Simulation
-
-from fencepost import _clock
+from simulation import NEVER, OVERLOADED, UNAVAILABLE, Exchange, Script, Simulation
 
 # The longest pause before the first retry.
 PAUSE = 0.031
@@ -36,7 +34,7 @@ def slow_probes(delay: float) -> Script:
 
 
 @pytest.mark.parametrize(
-    ("duration", "pause", "timeout"), [(0.1, 0, 1), (0.6, 0, 2.4), (0.9, 9, 1.35), (0.9, 11, 1)]
+    ("duration", "pause", "timeout"), [(0.1, 0, 1), (0.6, 0, 1.2), (0.9, 9, 1.8), (0.9, 11, 1)]
 )
 def test_timeout_of_new_work_follows_the_last_call(
     simulation: Simulation, duration: float, pause: float, timeout: float
@@ -53,7 +51,7 @@ def test_release_leaves_a_node_that_was_slow_and_is_dead(simulation: Simulation)
         0.9 if each.method == "Acquire" else hang_first("Release")(each)
     )
     simulation.run(simulation.hold())
-    assert 2 <= simulation.retry_delay("Release") < 2 + PAUSE
+    assert 1.8 <= simulation.retry_delay("Release") < 1.8 + PAUSE
 
 
 def test_wait_does_not_make_a_node_seem_slow(simulation: Simulation) -> None:
@@ -105,36 +103,36 @@ def test_stuck_claim_and_release_move_on_despite_completed_calls(simulation: Sim
     assert simulation.retry_delay("Release") < 1 + PAUSE
 
 
-@pytest.mark.parametrize(("delay", "node"), [(0, 1), (0.3, 0)])
-def test_calls_return_to_a_leader_that_answers_late(
-    simulation: Simulation, delay: float, node: int
+@pytest.mark.parametrize(
+    ("is_in_touch", "is_congested", "delay", "node"),
+    [(False, True, 0, 1), (True, False, 0, 1), (True, True, 0, 0), (True, False, 0.6, 0)],
+)
+def test_calls_return_to_a_leader_that_is_only_slow(
+    simulation: Simulation, is_in_touch: bool, is_congested: bool, delay: float, node: int
 ) -> None:
     def script(each: Exchange) -> float:
-        return delay if each.method == "Status" and each.at > 1 else hang_first("Inspect")(each)
+        if each.method == "Status" and each.at > 1:
+            each.response.in_touch, each.response.header.congested = is_in_touch, is_congested
+            return delay
+        return hang_first("Inspect")(each)
 
     simulation.script = script
-    for _ in range(3):
+    for _ in range(4):
         simulation.run(simulation.inspect(after=0.5))
     assert simulation.nodes("Inspect")[-1] == node
 
 
-@pytest.mark.parametrize(("status_delay", "is_retired"), [(0.5, False), (NEVER, True)])
-def test_silent_connection_gets_time_to_answer_while_a_node_is_congested(
-    simulation: Simulation, status_delay: float, is_retired: bool
-) -> None:
+def test_retry_avoids_a_node_that_has_failed_during_its_pause(simulation: Simulation) -> None:
     def script(each: Exchange) -> float:
-        return status_delay if each.method == "Status" else hang_first("Release")(each)
+        if each.method == "Acquire" and each.number == 1:
+            each.error = OVERLOADED
+        elif each.method == "Inspect" and each.number == 1:
+            each.error = UNAVAILABLE
+        return 0
 
-    async def measure_follower() -> None:
-        await simulation.calls._router.all[1].measure_delay()
-
-    simulation.run(simulation.inspect())
-    connection = simulation.calls._router.all[0].connection()
-    simulation.script = lambda _: 0.3
-    simulation.run(measure_follower())
     simulation.script = script
-    simulation.run(simulation.hold(), _clock.sleep(4))
-    assert connection.is_retired == is_retired
+    simulation.run(simulation.hold(), simulation.inspect(after=0.01))
+    assert simulation.nodes("Acquire") == [0, 1]
 
 
 def test_late_probe_cancels_no_waiter_while_the_node_completes_calls(
@@ -158,6 +156,10 @@ def test_waiter_leaves_a_node_that_answers_no_probe(
 
 
 def test_waiter_stays_at_a_leader_that_answers_its_probes_late(simulation: Simulation) -> None:
-    simulation.script = lambda each: slow_probes(min(each.at / 2, 1.5))(each)
+    def script(each: Exchange) -> float:
+        each.response.header.congested = True
+        return slow_probes(min(each.at / 2, 1.5))(each)
+
+    simulation.script = script
     simulation.run(simulation.hold(wait=60))
     assert simulation.nodes("Acquire") == [0]

@@ -9,18 +9,22 @@ import threading
 from collections.abc import Iterator
 from queue import Queue
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from conftest import Clock
 from fake_cluster import PATIENCE, FakeCluster, eventually, fail, hang
+from simulation import Simulation
 
 from fencepost import Client, Lease, LeaseLostError, _clock, _connection, _fork, _renewer, _threads
+from fencepost._attempt_error import AttemptError, Code
 from fencepost._channel import open_channel
+from fencepost._lease import Grant
 from fencepost._loss import RenewalFailure
-from fencepost._node import AttemptError, Code
 from fencepost._renewal import apply_failure
 from fencepost._stall_renewer import StallRenewer
 from fencepost._stalls import Stalls
+from fencepost.guard import Fence
 
 # The default TTL beside calls of 4 s, on a quarter of the scale. It has room for one more call,
 # because a busy machine shares the GIL less fairly. `usleep` keeps the GIL without using CPU time.
@@ -169,6 +173,29 @@ def test_lease_outlasts_calls_that_keep_the_gil(cluster: FakeCluster) -> None:
     cluster.script("Renew", *[renewed] * 1000)
     command = [sys.executable, "-c", BUSY_JOB, ",".join(cluster.endpoints), *sys.path]
     subprocess.run(command, check=True, timeout=2 * PATIENCE)
+
+
+@pytest.mark.parametrize("is_busy", [True, False])
+def test_timer_leaves_the_gil_to_busy_renewals_after_a_stall(
+    simulation: Simulation, monkeypatch: pytest.MonkeyPatch, is_busy: bool
+) -> None:
+    renewer = simulation.services.renewer
+    monkeypatch.setattr(StallRenewer, "on_stall", lambda _: True)
+    monkeypatch.setattr(renewer._stalls, "record_tick", ticks := Mock(return_value=True))
+
+    async def stall() -> None:
+        renewer.add(Grant(Fence(token=1, resource="r"), "holder", _clock.now(), 30_000))
+        threads = renewer._stall_renewer
+        threads.is_busy, threads._loop = is_busy, asyncio.get_running_loop()
+        await simulation.stall(after=0, seconds=1)
+        await _clock.sleep(2.05)
+        assert ticks.call_count == (1 if is_busy else 21)
+        ticks.reset_mock()
+        threads._pause()
+        await _clock.sleep(1.01)
+        assert ticks.call_count == 10
+
+    simulation.run(stall())
 
 
 def test_stall_does_not_discard_a_response_that_has_arrived(

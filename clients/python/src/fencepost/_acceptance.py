@@ -1,78 +1,78 @@
 """Frees the permits of requests that may get no response for long: waiters and cancelled calls.
 
-They count in the window until their node has accepted them, which no node acknowledges. But a node
-starts new work in order. So it has accepted a request once it completes new work that was sent
-later, or answers a later `Status` without a queueing delay.
+They count in the window until their node has accepted them, that is, has begun to process them.
+The answer to a later `Status` on the same connection shows that.
 """
 
 import asyncio
-from typing import NamedTuple
+import math
+from collections.abc import Callable
 
 from . import _clock
-from ._feedback import judge_duration
-from ._node import PROBE_SECONDS, Connection, Node
-from ._window import Feedback, Permit, Window
+from ._window import Lane, Permit, Window
+from .v1.cluster_pb2 import StatusResponse
 
-# Most responses come sooner.
-_CHECK_INTERVAL = 0.04
-# How long a request counts at most.
+# How often a connection may ask about its requests. Most responses come sooner.
+_INTERVAL = 0.01
+# The same for a node that is congested, or cannot accept them.
+_SLOW_INTERVAL = 0.2
+# How often it checks their age while no call needs their permits.
+_IDLE_INTERVAL = 0.5
+# How long a request keeps its permit at a node with a backlog, and at any node.
+_BACKLOG_SECONDS = 0.5
 _ACCEPT_SECONDS_MAX = 2.0
 
 
-class _Request(NamedTuple):
-    node: Node
-    connection: Connection
-    sent: float
-
-
 class Acceptance:
-    def __init__(self, window: Window) -> None:
-        self._window = window
-        self._requests: dict[Permit, _Request] = {}
+    """The requests on one connection that the node has not accepted."""
+
+    _window: Window  # set with the first permit
+
+    def __init__(self, ask: Callable[[], None]) -> None:
+        self._ask = ask
+        self._ask_at = -math.inf
+        self._sent: dict[Permit, float] = {}
         self._timer: asyncio.TimerHandle | None = None
 
-    def add(self, permit: Permit, node: Node, connection: Connection, sent: float) -> None:
-        self._requests[permit] = _Request(node, connection, sent)
-        self._start_timer()
+    def add(self, permit: Permit, sent: float) -> None:
+        self._sent[permit] = sent
+        if not self._timer:
+            self._window = permit.window
+            self._start_timer()
 
-    def discard(self, permit: Permit) -> None:
-        """Forgets a permit that has left, so that a prompt response costs no timer wakeup."""
-        self._requests.pop(permit, None)
-        if self._timer and not self._requests:
-            self._timer.cancel()
-            self._timer = None
+    def record_status(self, status: StatusResponse, asked: float) -> None:
+        now, is_congested = _clock.monotonic(), status.header.congested
+        self._ask_at = now + _SLOW_INTERVAL if is_congested or not status.in_touch else now
+        if not status.in_touch:
+            return
+        accepted_until = min(asked, now - _BACKLOG_SECONDS) if status.backlog else asked
+        for permit, sent in self._sent.items():
+            if sent >= accepted_until:
+                continue
+            if permit.lane is Lane.IMMEDIATE:
+                permit.free()  # A waiter that returns again and again is no progress.
+            else:
+                permit.complete(now - sent, is_congested)
 
     def _start_timer(self) -> None:
-        if self._requests and not self._timer:
-            self._timer = asyncio.get_running_loop().call_later(_CHECK_INTERVAL, self._tick)
+        if not (has_queue := self._window.has_queue()):
+            self._window.on_next_queue.add(self._check)
+        interval = _INTERVAL if has_queue else _IDLE_INTERVAL
+        self._timer = asyncio.get_running_loop().call_later(interval, self._check)
 
-    def _tick(self) -> None:
-        self._timer = None
-        self._start_timer()
-        self._free_accepted()
-        # Without a queue in the window, the probes of the waiters suffice.
-        if not self._window.has_queue():
+    def _check(self) -> None:
+        """Asks the node while other calls need the permits. Otherwise, the probes suffice."""
+        if self._timer:
+            self._timer.cancel()
+        self._window.on_next_queue.discard(self._check)
+        self._timer, now = None, _clock.monotonic()
+        for permit, sent in self._sent.items():
+            if now >= sent + _ACCEPT_SECONDS_MAX:
+                permit.free()
+        self._sent = {permit: sent for permit, sent in self._sent.items() if not permit.has_left}
+        if not self._sent:
             return
-        now, requests = _clock.monotonic(), self._requests.values()
-        for node in {each.node for each in requests if now >= each.sent + _CHECK_INTERVAL}:
-            sample = node.delay.sample()
-            # A congested node gets no more of these than of probes.
-            if not sample or not sample.is_congested or now >= sample.ended + PROBE_SECONDS:
-                node.measure_delay().add_done_callback(lambda _: self._free_accepted())
-
-    def _free_accepted(self) -> None:
-        for permit, request in list(self._requests.items()):
-            if not permit.has_left:
-                self._free_if_accepted(permit, request)
-            if permit.has_left:
-                self.discard(permit)
-
-    def _free_if_accepted(self, permit: Permit, request: _Request) -> None:
-        node, connection, sent = request
-        sample = node.delay.sample()
-        later = sample if sample and sample.sent > sent else None
-        if (later and not later.is_congested) or connection.progress.newest_work > sent:
-            self._window.leave(permit, judge_duration(self._window, node, connection, sent))
-        elif _clock.monotonic() >= sent + _ACCEPT_SECONDS_MAX:
-            # If the node answers, the calls behind this one keep their time.
-            self._window.leave(permit, Feedback.DELAYED if later else None)
+        self._start_timer()
+        oldest = next(iter(self._sent.values()))
+        if now >= max(self._ask_at, oldest + _INTERVAL) and self._window.has_queue():
+            self._ask()

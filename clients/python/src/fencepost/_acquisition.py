@@ -4,13 +4,13 @@ import math
 import secrets
 
 from . import _clock
+from ._attempt_error import Code
 from ._budget import Budget
 from ._call import ATTEMPT_SECONDS, longest_wait, out_of_time
 from ._cleanup import CleanupJob
 from ._errors import CallFailedError, NotAcquiredError, temporary_failure
 from ._lease import Grant
 from ._limits import Limits
-from ._node import Code
 from ._operation import Services
 from ._renewal import end_reason, renew_request
 from ._ticket import Ticket

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from ._attempt_error import Code
 from ._budget import Budget
 from ._errors import CallFailedError, FencepostError, InvalidArgumentError
-from ._node import Code
 from ._operation import Operation, Services
 from ._promise import Promise
 from ._runtime import Runtime

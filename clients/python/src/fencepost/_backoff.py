@@ -4,8 +4,9 @@ import math
 from collections.abc import Iterable
 
 from . import _clock
-from ._node import AttemptError, Node
-from ._slow_node import uniform
+from ._attempt_error import AttemptError
+from ._jitter import uniform
+from ._node import Node
 
 _PAUSE_FIRST = 0.03
 _PAUSE_MAX = 0.5
@@ -52,6 +53,11 @@ class Backoff:
     def repeat(self, node: Node) -> None:
         """Keeps the node after an attempt that has ended without a failure."""
         self.next_node, self.attempt_ended_at = node, _clock.monotonic()
+
+    def follow_others(self) -> None:
+        """Sends the next attempt to the node that other calls have found."""
+        self.next_node = None
+        self.tried.clear()
 
     def _fail(self, error: AttemptError) -> float:
         self.attempt_ended_at = _clock.monotonic()

@@ -10,25 +10,28 @@ from typing import Any, NamedTuple
 from google.protobuf.message import Message
 
 from . import _clock
+from ._attempt_error import AttemptError, Code
 from ._backoff import Backoff
 from ._budget import Budget
 from ._discovery import KnownCluster, other_cluster
 from ._errors import CallFailedError
 from ._events import EventQueue
-from ._flow import Congestion, Flow
+from ._flow import Flow
 from ._loop import await_either
 from ._members import Members
-from ._node import PROBE_SECONDS, AttemptError, Code, Connection, Node
+from ._node import PROBE_SECONDS, Connection, Node
+from ._progress import Latency
 from ._router import Router
 from ._settings import Settings
-from ._slow_node import RetryBudget
 from ._threads import warn
-from ._window import Lane
+from ._window import Lane, Window
+from .v1.cluster_pb2 import StatusResponse
 from .v1.guard_pb2 import AdmitRequest
 from .v1.issuer_pb2 import (
     AcquireRequest,
     ReleaseRequest,
     RenewRequest,
+    ResponseHeader,
     ResumeRequest,
     WatchRequest,
     WatchResponse,
@@ -38,8 +41,10 @@ ATTEMPT_SECONDS = 1.0
 # Longer than an election. Without a warning, a wrong address would look like a long queue.
 _WARNING_DELAY = 3.0
 _WARNING_INTERVAL = 60.0
-# A failover takes less time than this, and so costs none of the budget for retries.
-_FREE_RETRY_SECONDS = 1.0
+_TOO_LATE = (
+    "the request has waited behind other calls of this client for longer than its minimum hold,"
+    " so it could repeat a job that has finished elsewhere; start fewer holds at once"
+)
 _WITH_EFFECT = (AcquireRequest, ResumeRequest, RenewRequest, ReleaseRequest, AdmitRequest)
 
 
@@ -63,9 +68,8 @@ class Calls:
         self._members = Members(settings, self._router, is_in_use)
         self.cluster = KnownCluster(settings.cluster_id, on_replaced, self._members.observe)
         self._attempts = itertools.count(1)
-        self._congestion = Congestion()
-        self.window = self._congestion.window
-        self._retry_budget = RetryBudget()
+        self.window = Window()
+        self._latency = Latency()
         self._verification: asyncio.Task[Exception | None] | None = None
         self._warned_at = -math.inf
 
@@ -117,7 +121,9 @@ class Calls:
         With a `wait`, an attempt stays open for that long if its node answers probes.
         Without a `lane`, it bypasses the congestion window, and keeps its own timeout.
         """
-        flow = Flow(self._congestion, lane, budget, has_wait=wait > 0, is_urgent=is_urgent)
+        flow = Flow(
+            self.window, self._latency, lane, budget, has_wait=wait > 0, is_urgent=is_urgent
+        )
 
         async def attempt(node: Node, backoff: Backoff) -> Reply:
             connection, sent, message = node.connection(), _clock.now(), request()
@@ -127,10 +133,10 @@ class Calls:
                     min(longest_wait(wait) + self.timeout, budget.remaining()),
                     None,
                 )
-                flow.leave_when_accepted(node, connection, began)
+                flow.leave_when_accepted(connection, began)
             else:
                 least = attempt_timeout * backoff.timeout_scale
-                timeout, extension = flow.timing(node, connection, began, least)
+                timeout, extension = flow.timing(connection, began, least)
             had_effect = budget.can_have_had_effect
             budget.can_have_had_effect |= isinstance(message, _WITH_EFFECT)
             call = connection.send(message, timeout, is_urgent=is_urgent, extension=extension)
@@ -139,12 +145,9 @@ class Calls:
                     call = self._while_alive(node, connection, call, backoff, budget)
                 response = await call
             except asyncio.CancelledError:
-                flow.record_cancellation(node, connection, began)
+                flow.record_cancellation(connection, began)
                 raise
             except AttemptError as error:
-                # The timeout of a waiter is that of a probe.
-                if error.timed_out and not wait:
-                    error.is_excused |= connection.progress.is_between_clumps()
                 if not error.can_have_had_effect:
                     budget.can_have_had_effect = had_effect
                 # A refusal has no header, and says nothing about the required cluster.
@@ -153,9 +156,9 @@ class Calls:
                 if not error.retryable and node not in self._router.current():
                     raise AttemptError(f"{node} is no longer a member") from None
                 raise
-            self._accept(node, number, response)
-            flow.record_completion(node, connection, began, is_urgent)
-            self._retry_budget.add()
+            header = response.header  # Each access makes a new object.
+            self._accept(node, number, header)
+            flow.record_completion(connection, began, header.congested)
             return Reply(response, sent)
 
         try:
@@ -172,17 +175,16 @@ class Calls:
 
         async def attempt(node: Node, backoff: Backoff) -> Any:
             def advance(response: WatchResponse) -> None:
-                self._accept(node, number, response)
+                self._accept(node, number, response.header)
                 receive(response)
                 request.after.CopyFrom(response.cursor)
 
             connection, number = node.connection(), next(self._attempts)
-            flow.leave_when_accepted(node, connection, _clock.monotonic())
+            flow.leave_when_accepted(connection, _clock.monotonic())
             call = connection.watch(request, advance)
             await self._while_alive(node, connection, call, backoff, budget)
 
-        # It is urgent because it never refills the budget for retries.
-        flow = Flow(self._congestion, Lane.NEW, budget, has_wait=True, is_urgent=True)
+        flow = Flow(self.window, self._latency, Lane.NEW, budget, has_wait=True, is_urgent=True)
         with closing(flow):
             # Another node may have room for a watch.
             await self._retry(
@@ -236,11 +238,17 @@ class Calls:
     ) -> Reply:
         backoff, began, timeouts = Backoff(), _clock.monotonic(), 0
         while True:
+            answered, queued_at = self._router.newest_attempt, _clock.monotonic()
             while not await flow.enter():
+                is_late = _clock.monotonic() >= flow.latest
+                if is_late and not self.window.failure and self.window.completed_at > queued_at:
+                    raise _too_late(budget)
                 cause = self.window.failure or AttemptError("no response", Code.DEADLINE_EXCEEDED)
-                if budget.remaining() <= 0:
+                if is_late or budget.remaining() <= 0:
                     raise self._failure(cause, budget)
                 self._report_failure(cause, backoff, budget)
+            if self._router.newest_attempt != answered and flow.has_queued():
+                backoff.follow_others()
             node, credentials, sent = None, self._router.credentials, _clock.monotonic()
             try:
                 timeout = ATTEMPT_SECONDS * backoff.timeout_scale
@@ -249,6 +257,8 @@ class Calls:
                 node = self._router.choose(backoff)
                 if node.is_foreign and not flow.follows_acquire:
                     await self._require_own_cluster(node, min(timeout, budget.remaining()))
+                if _clock.monotonic() >= flow.latest:
+                    raise _too_late(budget)
                 reply = await attempt(node, backoff)
                 if budget.wait:
                     budget.wait.record_answer(sent)
@@ -266,7 +276,7 @@ class Calls:
                     raise self._failure(error, budget) from None
                 may_retry, is_urgent = retry(error), flow.is_urgent()
                 # A NAT forgets all connections. Trying each of five would outlast a lease.
-                is_unanswered = error.timed_out and not error.saw_completions
+                is_unanswered = error.timed_out and not error.is_excused
                 timeouts += is_unanswered
                 if is_unanswered and timeouts == 2:
                     for each in self._router.all:
@@ -274,21 +284,22 @@ class Calls:
                 if node and (error.is_recall or error.is_excused or error.is_overloaded):
                     pause = self._router.plan_retry(node, error, backoff, sent, is_urgent)
                 else:
-                    self._record_failure(node, error, may_retry)
+                    self._record_failure(node, error, may_retry, sent)
                     nodes = self._router.round_of(backoff)
                     pause = backoff.record([node] if node else nodes, error, nodes)
                 if not may_retry or pause >= budget.remaining():
                     raise self._failure(error, budget) from None
                 if not error.is_recall:
                     self._report_failure(error, backoff, budget)
-                if budget.wait and not _is_outage(error):
+                if budget.wait and not error.is_outage():
                     budget.wait.record_answer(sent)
-                is_free = is_urgent or not _takes_a_retry(error, backoff, flow.has_wait)
                 await _clock.sleep(pause)
-                if not is_free and not await self._retry_budget.take(budget, sent):
+                if _clock.monotonic() >= flow.latest:
                     raise self._failure(error, budget) from None
 
-    def _record_failure(self, node: Node | None, error: AttemptError, may_retry: bool) -> None:
+    def _record_failure(
+        self, node: Node | None, error: AttemptError, may_retry: bool, sent: float
+    ) -> None:
         """Moves other calls away from a node that may be dead, and looks for new nodes."""
         self._members.ask()
         if error.is_from_node and not error.retryable and not may_retry:
@@ -296,19 +307,36 @@ class Calls:
         elif node:
             self._router.avoid(node)
             if error.timed_out:
-                node.measure_delay()  # A late answer shows that the node is only slow.
+                self._ask_whether_slow(node, sent)
+
+    def _ask_whether_slow(self, node: Node, sent: float) -> None:
+        """Takes back the effects of a timeout if the node turns out to work."""
+        timed_out_at = _clock.monotonic()
+
+        def on_answer(status: StatusResponse) -> None:
+            if not status.in_touch or status.header.cluster_id != self.cluster.cluster_id:
+                return
+            now = _clock.monotonic()
+            if status.header.congested or now >= timed_out_at + PROBE_SECONDS:
+                node.failed_at = -math.inf  # Calls through its followers would slow a leader down.
+            else:
+                # It has CPU time to spare, so commits are slow, and need a large window. But its
+                # calls may also hang, so it does not get them back.
+                self._latency.record(timed_out_at - sent, now)
+                self.window.open()
+
+        node.connection().ask(on_answer)
 
     def _report_failure(self, error: AttemptError, backoff: Backoff, budget: Budget) -> None:
         """Reports an attempt that will be retried."""
-        if budget.wait and _is_outage(error):
+        if budget.wait and error.is_outage():
             budget.wait.record_failure(self.explain(error))
         outage = budget.outage
         if outage and (failure := self._failure(error, budget))._is_outage:
             outage.record(failure)
         self.warn_if_lasting(error, backoff.failing_since, outage.began if outage else None)
 
-    def _accept(self, node: Node, attempt: int, response: Any) -> None:
-        header = response.header  # Each access makes a new object.
+    def _accept(self, node: Node, attempt: int, header: ResponseHeader) -> None:
         self._router.reject_if_reused(node, header, self.cluster.cluster_id)
         if not self.cluster.accepts(node, header, is_outdated=self._router.is_outdated(node)):
             raise other_cluster(node)
@@ -354,7 +382,7 @@ class Calls:
             if error.retryable:
                 raise
             raise other_cluster(node) from None
-        self._accept(node, next(self._attempts), status)
+        self._accept(node, next(self._attempts), status.header)
 
     async def _while_alive(
         self,
@@ -388,19 +416,8 @@ class Calls:
                 attempt.exception()  # Or asyncio logs an error that raced with a cancellation.
 
 
-def _is_outage(error: AttemptError) -> bool:
-    """Tells an outage from a recall, a limit and a slow node."""
-    is_limit = error.code is Code.RESOURCE_EXHAUSTED
-    return error.unavailable and not (is_limit or error.is_recall or error.is_excused)
-
-
-def _takes_a_retry(error: AttemptError, backoff: Backoff, has_wait: bool) -> bool:
-    """Returns whether the retry of new work after this error needs the budget for retries."""
-    if error.is_recall:
-        return False
-    is_lasting = _clock.monotonic() >= backoff.failing_since + _FREE_RETRY_SECONDS
-    # Joining a queue does not refill the budget, so waiters would return slowly after an outage.
-    return error.timed_out or error.is_overloaded or (is_lasting and not has_wait)
+def _too_late(budget: Budget) -> CallFailedError:
+    return CallFailedError(_TOO_LATE, Code.UNAVAILABLE.value[0], budget.can_have_had_effect)
 
 
 def out_of_time(message: str) -> CallFailedError:

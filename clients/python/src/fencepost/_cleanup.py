@@ -12,16 +12,16 @@ from dataclasses import dataclass, field
 from google.protobuf.message import Message
 
 from . import _clock
+from ._attempt_error import AttemptError, Code
 from ._budget import Budget
 from ._call import ATTEMPT_SECONDS, Calls
 from ._errors import CallFailedError
 from ._limits import Limits
 from ._loss import REVOKED, SUPERSEDED, Loss
-from ._node import AttemptError, Code
 from ._promise import Promise
 from ._renewal import end_reason
 from ._threads import warn
-from ._window import CALLS_MAX, Lane
+from ._window import Lane
 from .v1 import issuer_pb2 as pb
 
 # A job takes about 2 kB.
@@ -98,7 +98,7 @@ class Cleanup:
         lifetime = (job.request.ttl_ms + wait_ms) / 1000
         job.expires = job.created + max(lifetime, self._calls.timeout)
         self._jobs[job] = None
-        if self._is_failing and len(self._tasks) >= CALLS_MAX:
+        if self._is_failing and len(self._tasks) >= self._calls.window.limit:
             self._park(job)
         else:
             self._new.append(job)
@@ -108,11 +108,12 @@ class Cleanup:
         """Starts what can start. It is safe to call at any time."""
         if self._jobs and not self._timer:
             self._timer = asyncio.get_running_loop().call_later(_SWEEP_INTERVAL, self._sweep)
+        limit = self._calls.window.limit
         # A job leaves its queue only when it has a task, whose creation can fail.
-        while self._new and len(self._tasks) < CALLS_MAX:
+        while self._new and len(self._tasks) < limit:
             self._tasks.add(asyncio.create_task(self._send(self._new[0])))
             self._new.popleft()
-        while self._failed and not self._is_failing and len(self._tasks) < CALLS_MAX:
+        while self._failed and not self._is_failing and len(self._tasks) < limit:
             job = next(iter(self._failed))
             self._tasks.add(asyncio.create_task(self._send(job, self._retry_timeout)))
             self._take_failed()

@@ -22,12 +22,13 @@ from google.protobuf.message import DecodeError, Message
 from google.rpc import error_details_pb2, status_pb2
 
 from . import _clock
+from ._attempt_error import AttemptError, Code
 from ._channel import open_channel
 from ._credentials import Credentials
 from ._errors import FencepostError
 from ._fork import gate, never_finalized
 from ._loop import complete
-from ._node import AttemptError, Code, Connection, Node
+from ._node import Connection, Node
 from ._progress import Extension
 from ._threads import Signal, is_client_call, require_real_threads, spawn
 from .v1.cluster_pb2_grpc import ClusterStub
@@ -105,11 +106,11 @@ class GrpcConnection(Connection):
         except AttemptError as error:
             error.can_have_had_effect |= was_sent
             if error.timed_out:
-                error.is_excused = error.saw_completions = self.progress.is_completing(began)
+                error.is_excused = self.progress.is_completing(began)
                 self._node.retire_if_silent(self, began, is_urgent)
             raise
         response = call.result()
-        header = response.header
+        header = self._header = response.header
         self._received_at = _clock.monotonic()
         self.progress.record_responder(header.node_id)
         if not header.cluster_id:

@@ -9,8 +9,9 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from . import _clock
+from ._attempt_error import AttemptError
 from ._errors import CallFailedError
-from ._node import AttemptError, Node
+from ._node import Node
 from ._router import Router
 from .v1.cluster_pb2 import StatusResponse
 from .v1.issuer_pb2 import ResponseHeader

@@ -5,13 +5,13 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager
 
 from ._holders import ENDS
+from ._jitter import uniform
 from ._lease import Grant
 from ._loss import REPLACED
 from ._operation import Services
 from ._prefix import Listing, PrefixWatch
 from ._promise import Promise
 from ._renewal import end_reason
-from ._slow_node import uniform
 from .v1 import issuer_pb2 as pb
 
 # Between two reads. All 256 shared callers may wait for an hour.

@@ -7,7 +7,6 @@ import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from datetime import timedelta
 from typing import Generic, TypeVar
 
@@ -92,6 +91,7 @@ class BaseHold(ABC, Generic[T]):
                     acquisition.hurry(_operation.CANCELLED_SECONDS)
                 else:
                     acquisition.stop(self._cancellation(), _operation.CANCELLED_SECONDS)
+                    self._runtime.start_now(acquisition)
 
         self._cancelled = True
         self._runtime.call(stop_waiting)
@@ -187,7 +187,7 @@ class BaseHold(ABC, Generic[T]):
         # The name is made only now: forked copies of this object must not share it.
         holder = _settings.unique_holder(self._holder_start)
         caller, thread = current_caller(), threading.get_ident()
-        limits = replace(self._limits)
+        limits = self._limits.copy()
         terms = Terms(holder, self._ttl, self._wait, limits, caller, thread, has_block)
         acquisition = self._holding(terms)
         if self._cancelled:

@@ -6,9 +6,9 @@ import weakref
 from dataclasses import dataclass
 
 from . import _clock, _validate
+from ._attempt_error import Code
 from ._budget import Budget
 from ._errors import CallFailedError, HoldCancelledError
-from ._node import Code
 from ._operation import Operation, Services
 from ._promise import Promise
 from ._runtime import ParentClient

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from . import _clock
 from ._acquisition import Acquisition
+from ._attempt_error import Code
 from ._budget import Budget
 from ._call import Calls
 from ._cleanup import CleanupJob
@@ -23,7 +24,6 @@ from ._events import Event, EventQueue
 from ._lease import Grant
 from ._limits import Limits
 from ._loss import CLIENT_CLOSED, DETACHED
-from ._node import Code
 from ._operation import Operation, Services
 from ._outage import OutageWatch
 from ._promise import Promise
@@ -83,6 +83,7 @@ class Holding(Operation[list[Grant]]):
         self._names = names
         self._began = _clock.monotonic()
         self._waiting = Wait(terms.wait)
+        self.is_scheduled = terms.limits.at_least > 0 and not terms.wait
         # Only the first call of a hold joins the end of the window's queue, and each poll.
         self._has_begun = False
         # All that may need a cleanup.
@@ -198,9 +199,17 @@ class Holding(Operation[list[Grant]]):
 
     def _read_budget(self, calls: Calls) -> Budget:
         """Lets a call outlast an outage until the wait ends."""
-        seconds = max(self._remaining_wait(), self._timeout or calls.timeout)
-        has_begun, self._has_begun = self._has_begun, True
-        return Budget(seconds, has_begun=has_begun, wait=self._waiting)
+        timeout = self._timeout or calls.timeout
+        budget = Budget(max(self._remaining_wait(), timeout))
+        self._adopt(budget, timeout)
+        return budget
+
+    def _adopt(self, budget: Budget, timeout: float) -> None:
+        """Makes the calls with this budget the next ones of the hold."""
+        budget.wait = self._waiting
+        budget.has_begun, self._has_begun = self._has_begun or self.is_scheduled, True
+        if self.is_scheduled:  # A later request could repeat a run that has finished elsewhere.
+            budget.latest = self._began + max(self.terms.limits.at_least, timeout)
 
     def _blocks_holder(self, resource: str) -> bool:
         """Returns whether the caller's transaction has locked a mark that the holder needs."""
@@ -208,10 +217,9 @@ class Holding(Operation[list[Grant]]):
 
     async def _acquire(self, part: Acquisition) -> Grant:
         self._parts.append(part)
-        part.budget.wait = self._waiting
-        part.budget.has_begun, self._has_begun = self._has_begun, True
+        self._adopt(part.budget, part.timeout)
         try:
-            return await part.acquire()
+            grant = await part.acquire()
         except NotAcquiredError:
             self._parts.remove(part)
             raise
@@ -219,6 +227,8 @@ class Holding(Operation[list[Grant]]):
             if not part.budget.can_have_had_effect:
                 self._parts.remove(part)
             raise
+        self.is_scheduled = False
+        return grant
 
     async def _take(self, services: Services, resource: str, wait: float) -> Grant:
         """Acquires a lock for the caller."""

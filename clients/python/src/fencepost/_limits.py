@@ -59,6 +59,10 @@ class Limits:
             raise InvalidArgumentError("at_most", reason)
         return limits
 
+    def copy(self) -> "Limits":
+        """Returns the same options for another hold. `dataclasses.replace` is much slower."""
+        return Limits(self.at_least, self.at_most, self.timeout, self.keep_after_failure)
+
     def choose_ttl(self, ttl: Duration | None) -> float:
         """The minimum must survive a crash, and a default TTL should not outlast the maximum."""
         if ttl is None:

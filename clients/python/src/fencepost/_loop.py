@@ -1,12 +1,16 @@
 """The event loop of the client's thread, and how it wakes up the tasks of other loops."""
 
 import asyncio
-from collections import defaultdict
+from collections import defaultdict, deque
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 from . import _clock
 from ._threads import Signal, log_error
+
+# How many callbacks of `call_paced` one iteration runs.
+_PACED_MAX = 32
 
 
 class Loop(asyncio.BaseEventLoop):
@@ -28,6 +32,8 @@ class Loop(asyncio.BaseEventLoop):
         self._selector = self
         # The futures that `wake` has left for the end of this iteration.
         self._woken: list[asyncio.Future[None]] = []
+        self._paced: deque[Callable[[], object]] = deque()
+        self._paced_first: deque[Callable[[], object]] = deque()
         with suppress(NotImplementedError):
             self.call_soon_threadsafe(lambda: None)
         if not self._wakeup.wait(0):
@@ -37,10 +43,23 @@ class Loop(asyncio.BaseEventLoop):
     def time(self) -> float:
         return _clock.monotonic()
 
+    def call_paced(self, callback: Callable[[], object], *, goes_first: bool = False) -> None:
+        """Like `call_soon_threadsafe`, but lets timers and responses pass a long series of these.
+
+        An iteration that started a whole batch of holds could outlast their timeouts.
+        """
+        (self._paced_first if goes_first else self._paced).append(callback)
+        self._wakeup.set()
+
     def select(self, timeout: float | None) -> list[object]:
         if self._woken:
             self._send_woken()
-        self._wakeup.wait(-1 if timeout is None else timeout)
+        if not self._paced and not self._paced_first:
+            self._wakeup.wait(-1 if timeout is None else timeout)
+        if paced := self._paced_first or self._paced:
+            for _ in range(min(len(paced), _PACED_MAX)):
+                self.call_soon(paced[0])  # It can fail without memory.
+                paced.popleft()
         return []
 
     def close(self) -> None:

@@ -11,7 +11,8 @@ from contextlib import suppress
 from typing import Any
 
 from . import _clock
-from ._node import AttemptError, Node
+from ._attempt_error import AttemptError
+from ._node import Node
 from ._router import Router, addresses_of
 from ._settings import Settings
 from ._threads import warn

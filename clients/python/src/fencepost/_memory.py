@@ -14,10 +14,11 @@ from typing import Any
 from google.protobuf.message import Message
 
 from . import _clock
+from ._attempt_error import AttemptError, Code
 from ._holders import ENDS
 from ._lease import Grant
 from ._loss import REVOKED
-from ._node import AttemptError, Code, Connection, Node
+from ._node import Connection, Node
 from ._progress import Extension
 from ._promise import Promise
 from ._renewal import end_reason

@@ -44,6 +44,8 @@ class Operation(ABC, Generic[T]):
         self.result: Promise[T] = Promise()
         self.finished: Promise[None] = Promise()
         self.events: EventQueue | None = None
+        # A scheduled job passes a batch of other work, until it has its first grant.
+        self.is_scheduled = False
         self._error: Exception | None = None
         self._timeout = timeout  # replaces that of the client
         self._patience = timeout or math.inf

@@ -10,8 +10,6 @@ from typing import NamedTuple
 
 from . import _clock
 
-# The last gap between completions, or the last queueing delay, may be so much longer next time.
-SLOW_FACTOR = 4
 # The longest silence that a slow node gets, and that for an urgent call, on which others depend.
 SILENCE_SECONDS_MAX = 5.0
 URGENT_SILENCE_SECONDS_MAX = 2.0
@@ -19,6 +17,9 @@ URGENT_SILENCE_SECONDS_MAX = 2.0
 _COMPLETING_SECONDS = 0.5
 # A connection counts as one to a load balancer for so long after another node has answered on it.
 _BALANCED_SECONDS = 60.0
+# The next attempts get this multiple of the last call's duration, for so long.
+_LATENCY_FACTOR = 2
+_LATENCY_MEMORY_SECONDS = 10.0
 
 
 class Extension(NamedTuple):
@@ -28,30 +29,31 @@ class Extension(NamedTuple):
     remaining: Callable[[], float]  # how long to wait before asking again, or at most 0 to give up
 
 
+class Latency:
+    """The duration of a client's last call without a wait. Slow commits make every node slow."""
+
+    def __init__(self) -> None:
+        self._took, self._ended = 0.0, -math.inf
+
+    def record(self, took: float, now: float) -> None:
+        self._took, self._ended = took, now
+
+    def timeout(self, now: float) -> float:
+        """Returns the least that the next attempt should get."""
+        return _LATENCY_FACTOR * self._took if now < self._ended + _LATENCY_MEMORY_SECONDS else 0
+
+
 class Progress:
     """Records the calls that one connection has completed."""
 
     def __init__(self) -> None:
-        # When the newest completed call of new work was sent, and the newest urgent one.
-        self.newest_work = self.newest_urgent = -math.inf
         self._completed_at = -math.inf
-        # A node with slow disks, or one that is short of CPU time, completes calls in clumps.
-        self._clump_due_at = -math.inf
-        self._has_long_gaps = False
+        self._newest = -math.inf  # when the newest completed call was sent
         self._node_id = 0
         self._node_changed_at = -math.inf
 
-    def record_completion(self, sent: float, now: float, has_wait: bool, is_urgent: bool) -> None:
-        if not has_wait:  # The duration of a call that may have waited for a lock says nothing.
-            allowed = min(SLOW_FACTOR * (now - max(sent, self._completed_at)), SILENCE_SECONDS_MAX)
-            if now + allowed >= self._clump_due_at:
-                self._clump_due_at = now + allowed
-                self._has_long_gaps = allowed > _COMPLETING_SECONDS
-        self._completed_at = now
-        if is_urgent:
-            self.newest_urgent = max(self.newest_urgent, sent)
-        else:
-            self.newest_work = max(self.newest_work, sent)
+    def record_completion(self, sent: float, now: float) -> None:
+        self._completed_at, self._newest = now, max(self._newest, sent)
 
     def record_responder(self, node_id: int) -> None:
         if self._node_id not in (0, node_id):
@@ -66,24 +68,18 @@ class Progress:
         """Returns whether the node has just completed a call, and after `since`."""
         return self._completed_at > max(since, _clock.monotonic() - _COMPLETING_SECONDS)
 
-    def is_between_clumps(self) -> bool:
-        return self._has_long_gaps and _clock.monotonic() < self._clump_due_at
-
     def remaining(self, sent: float, timeout: float, is_urgent: bool) -> float:
         """Extends an attempt. Each completion restarts its timer, as an ACK does in TCP."""
         # Calls that were sent much later have passed it, which TCP's RACK takes for a loss. Its
         # node may be dead behind a load balancer, and an urgent call cannot wait to find that out.
-        is_stuck = max(self.newest_work, self.newest_urgent) > sent + timeout / 2
+        is_stuck = self._newest > sent + timeout / 2
         if is_stuck and (is_urgent or self.is_balanced()):
             return 0
-        restarted_at, due_at = max(sent, self._completed_at), self._clump_due_at
-        if is_urgent:
-            due_at = min(due_at, restarted_at + URGENT_SILENCE_SECONDS_MAX)
         # It can get stuck meanwhile.
-        return min(max(restarted_at + timeout, due_at) - _clock.monotonic(), timeout / 2)
+        return min(max(sent, self._completed_at) + timeout - _clock.monotonic(), timeout / 2)
 
     def remaining_for_probe(self, sent: float) -> float:
-        """Extends a probe. Clumps do not count, because waiters must reach another node in time."""
+        """Extends a probe only briefly, because waiters must reach another node in time."""
         if self._completed_at <= sent or self.is_balanced():
             return 0
         return self._completed_at + _COMPLETING_SECONDS - _clock.monotonic()

@@ -5,8 +5,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
+from ._attempt_error import AttemptError
 from ._credentials import CredentialFiles, Credentials
-from ._node import AttemptError
 from ._promise import Promise
 from ._threads import Signal, spawn, warn
 

@@ -1,9 +1,9 @@
 """The request of a renewal, and what its response means for the leases."""
 
 from . import _clock
+from ._attempt_error import AttemptError
 from ._lease import Grant
 from ._loss import REVOKED, SUPERSEDED, Loss, RenewalFailure
-from ._node import AttemptError
 from .v1 import issuer_pb2 as pb
 
 # The limit of a RenewRequest.

@@ -5,12 +5,12 @@ import math
 from collections import defaultdict
 
 from . import _clock
+from ._attempt_error import AttemptError, Code
 from ._budget import Budget
 from ._call import ATTEMPT_SECONDS, Calls
 from ._errors import CallFailedError
 from ._lease import Grant
 from ._loss import Loss, RenewalFailure
-from ._node import AttemptError, Code
 from ._renewal import BATCH_MAX, apply_failure, apply_outcomes, renew_request
 from ._stall_renewer import StallRenewer
 from ._stalls import Stalls
@@ -19,6 +19,8 @@ from .v1 import issuer_pb2 as pb
 
 # Timers stand still during a suspend, so they must read the clock this often.
 _TICK_MAX = 0.1
+# The longest rest of the timer beside the threads that renew after stalls, as a share of the TTL.
+_REST_SHARE = 0.5
 
 
 class Renewer:
@@ -29,7 +31,9 @@ class Renewer:
         self._by_resource: dict[str, Grant] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._stalls = Stalls(_TICK_MAX)
-        self._stall_renewer = StallRenewer(calls, self._stalls, lambda: list(self._grants.copy()))
+        self._stall_renewer = StallRenewer(
+            calls, self._stalls, lambda: list(self._grants.copy()), self.resume
+        )
 
     def add(self, grant: Grant) -> None:
         now = _clock.now()
@@ -51,7 +55,7 @@ class Renewer:
         return grant if grant and not grant.loss() else None
 
     def resume(self) -> None:
-        """Restarts the timer, in case an error has stopped it."""
+        """Restarts the timer, in case it rests or an error has stopped it."""
         self._tick_within(_TICK_MAX)
 
     def lose_all(self, reason: Loss) -> None:
@@ -67,8 +71,15 @@ class Renewer:
             if later:
                 later.cancel()
 
+    def _rest(self, delay: float) -> None:
+        """Leaves the GIL to the threads that renew after stalls."""
+        delay = min([delay, *(grant.ttl * _REST_SHARE for grant in self._grants)])
+        sooner, self._timer = self._timer, asyncio.get_running_loop().call_later(delay, self._tick)
+        if sooner:
+            sooner.cancel()
+
     def _tick(self) -> None:
-        self._timer = None
+        timer, self._timer = self._timer, None
         if not self._grants:
             return
         self._tick_within(_TICK_MAX)
@@ -91,7 +102,13 @@ class Renewer:
                     due_by_ttl[grant.ttl].append(grant)
                 else:
                     delay = min(delay, until_renewal)
-        self._tick_within(delay - _clock.now().since(now))
+        delay -= _clock.now().since(now)
+        # A rest counts as a stall, so only a timer that was really late may begin the next one.
+        is_late = timer is not None and _clock.monotonic() > timer.when() + _TICK_MAX
+        if is_relieved and is_late and self._stall_renewer.is_busy and self._grants:
+            self._rest(delay)
+        else:
+            self._tick_within(delay)
         for due in due_by_ttl.values():
             for start in range(0, len(due), BATCH_MAX):
                 self._start(due[start : start + BATCH_MAX])

@@ -39,6 +39,7 @@ class _ResumeHolding(Holding):
     def __init__(self, ticket: Ticket, terms: Terms) -> None:
         super().__init__([ticket.resource], terms)
         self._ticket = ticket
+        self.is_scheduled = False  # A ticket works only once, so it cannot repeat a job.
 
     async def work(self, services: Services) -> None:
         self._keep(await self._acquire(_Resumption(services, self._ticket, self.terms)))

@@ -12,10 +12,11 @@ from contextlib import suppress
 from ipaddress import ip_address
 
 from . import _clock
+from ._attempt_error import AttemptError
 from ._backoff import Backoff
 from ._credentials import Credentials
 from ._events import Event, EventQueue
-from ._node import AttemptError, Connection, Node
+from ._node import Connection, Node, is_from_leader
 from ._reloader import Reloader
 from ._settings import Settings
 from ._threads import spawn
@@ -65,7 +66,7 @@ class Router:
         # The nodes that lead to the leader, according to the newest response.
         self.leaders: list[Node] = []
         # The number of the newest attempt that was answered, and the address of its node.
-        self._newest_attempt, self._newest_address = 0, ""
+        self.newest_attempt, self._newest_address = 0, ""
         self._refresh_until = -math.inf
         self._timer: asyncio.TimerHandle | None = None
         self._update()
@@ -140,10 +141,10 @@ class Router:
 
     def record_response(self, node: Node, attempt: int, header: ResponseHeader) -> None:
         """Stays at the node, unless a later attempt has found another one that still works."""
-        if attempt > self._newest_attempt:
+        if attempt > self.newest_attempt:
             if self._events and self._newest_address not in ("", node.address):
                 self._events.emit(Event(kind="node_changed", node=node.address))
-            self._newest_attempt, self._newest_address = attempt, node.address
+            self.newest_attempt, self._newest_address = attempt, node.address
         if node.address == self._newest_address or not self._preferred:
             self.prefer(node, header)
 
@@ -154,11 +155,10 @@ class Router:
         leaders = [n for n in self.all if address in (n.endpoint, n.address)]
         if leaders and answered not in leaders:
             leader = min(leaders, key=lambda node: node.failed_at)
-            # Calls through its followers would make a slow leader slower.
-            if leader.failed_at < _clock.monotonic() - _AVOID_SECONDS or leader.has_answered_late():
+            if leader.failed_at < _clock.monotonic() - _AVOID_SECONDS:
                 self._preferred = leader
         # Behind a proxy or a translated port, no address matches.
-        if header.node_id and header.node_id == header.leader.node_id:
+        if is_from_leader(header):
             leaders.append(answered)
         self.leaders = leaders
 
@@ -171,7 +171,7 @@ class Router:
         self.refresh()
 
     def new_node(self, endpoint: str, address: str) -> Node:
-        node = Node(endpoint, address, self.credentials, self._connect, self._slow_timeout)
+        node = Node(endpoint, address, self.credentials, self._connect)
         self._unclosed = [each for each in self._unclosed if not each.has_ended()] + [node]
         return node
 
@@ -217,9 +217,6 @@ class Router:
         self._refresh_until = _clock.monotonic() + _REFRESH_SECONDS
         if self._timer is None:
             self._tick()
-
-    def _slow_timeout(self) -> float:
-        return max((node.delay.timeout() for node in self.all), default=0)
 
     def _tick(self) -> None:
         self._timer = None

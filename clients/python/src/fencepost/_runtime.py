@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
+from functools import partial
 from typing import Any, Protocol
 
 from . import _clock, _threads
@@ -90,7 +91,7 @@ class Runtime:
         if worker.end:
             worker.operations.pop(operation, None)
             raise with_effect(worker.end, False)
-        worker.call(worker.start, operation)
+        worker.start(operation)
 
     def report_unstarted(self, operation: Operation[Any], reason: FencepostError) -> None:
         """Lets the listener hear of an operation that ends before its work."""
@@ -104,6 +105,11 @@ class Runtime:
         if worker := self._workers.get(os.getpid()):
             worker.call(function)
 
+    def start_now(self, operation: Operation[Any]) -> None:
+        """Lets an operation that was stopped end without waiting for the starts of a batch."""
+        if worker := self._workers.get(os.getpid()):
+            worker.start_now(operation)
+
     def stop(
         self, operation: Operation[Any], reason: FencepostError, patience: float
     ) -> Promise[None]:
@@ -112,6 +118,7 @@ class Runtime:
         if not worker or operation not in worker.operations:
             return _DONE
         worker.call(operation.stop, reason, patience)
+        worker.start_now(operation)
         return operation.finished
 
     def close(
@@ -197,6 +204,15 @@ class _Worker:
             self._loop.call_soon_threadsafe(function, *arguments, context=Context())
 
     def start(self, operation: Operation[Any]) -> None:
+        self._loop.call_paced(partial(self._start, operation), goes_first=operation.is_scheduled)
+
+    def start_now(self, operation: Operation[Any]) -> None:
+        if self.operations.get(operation) is None:
+            self.call(self._start, operation)
+
+    def _start(self, operation: Operation[Any]) -> None:
+        if operation not in self.operations or self.operations[operation]:
+            return  # `start_now` was first.
         try:
             operation.finished.listen(lambda: self.operations.pop(operation, None))
             if self.closing.is_done():

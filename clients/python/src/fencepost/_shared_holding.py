@@ -14,13 +14,13 @@ from contextlib import contextmanager
 from functools import partial
 
 from ._acquisition import Acquisition
+from ._attempt_error import Code
 from ._budget import Budget
 from ._call import ATTEMPT_SECONDS, Calls
 from ._earlier_grants import EarlierGrants
 from ._errors import CallFailedError, LeaseLostError, NotAcquiredError
 from ._holding import DEADLOCK_SECONDS, Holding, Terms, deadlocked
 from ._lease import Grant
-from ._node import Code
 from ._operation import Services
 from ._prefix import Listing, list_grants
 from ._promise import Promise

@@ -9,10 +9,15 @@ A blocking call needs the GIL at most three times. So after long stalls, separat
 calls and apply the outcomes themselves. Each has its own channel, because gRPC keeps the mutex of a
 channel while it waits for the GIL.
 
+After each call of the application, Python guarantees the GIL to only one waiting thread, and not to
+the one that has waited longest. The loop's timer could thus take any number of turns in a row from
+these threads. So it rests while they renew one batch after another.
+
 The ordinary renewals take over as soon as one of these threads has given up, or the loop's timer is
 on time again. A lease can end before that, so the threads report their own failures.
 """
 
+import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -20,6 +25,7 @@ from functools import partial
 import grpc
 
 from . import _clock
+from ._attempt_error import AttemptError
 from ._call import Calls
 from ._channel import open_channel
 from ._connection import error_info
@@ -27,7 +33,7 @@ from ._discovery import other_cluster
 from ._errors import FencepostError
 from ._fork import gate, never_finalized
 from ._lease import Grant
-from ._node import AttemptError, Node
+from ._node import Node
 from ._renewal import BATCH_MAX, apply_failure, apply_outcomes, renew_request
 from ._stalls import Stalls
 from ._threads import Signal, require_real_threads, spawn_without_waiting
@@ -45,7 +51,18 @@ _CLOSED = "Channel closed!"
 
 
 class StallRenewer:
-    def __init__(self, calls: Calls, stalls: Stalls, grants: Callable[[], list[Grant]]) -> None:
+    def __init__(
+        self,
+        calls: Calls,
+        stalls: Stalls,
+        grants: Callable[[], list[Grant]],
+        resume: Callable[[], None],
+    ) -> None:
+        """The loop calls `resume` when a thread pauses or fails, to end the rest of its timer."""
+        # Whether the threads have just renewed, and continue at once.
+        self.is_busy = False
+        self._resume = resume
+        self._loop: asyncio.AbstractEventLoop | None = None
         self._calls = calls
         self._stalls = stalls
         self._grants = grants
@@ -56,6 +73,7 @@ class StallRenewer:
         """Starts the threads if a lease needs them. Returns whether they were all running."""
         missing = set(range(_THREADS)) - self._running
         if missing and self._due() and (nodes := self._calls.nodes_for_renewals()):
+            self._loop = asyncio.get_running_loop()
             for number in missing:
                 self._running.add(number)
                 try:
@@ -75,6 +93,13 @@ class StallRenewer:
                         return
         finally:
             self._running.discard(number)
+            self._pause()
+
+    def _pause(self) -> None:
+        if self.is_busy and self._loop:
+            self.is_busy = False
+            with suppress(RuntimeError, MemoryError):  # The loop may be closed.
+                self._loop.call_soon_threadsafe(self._resume)
 
     def _renew_at(self, node: Node) -> bool:
         """Renews until the stalls or the leases have ended. Returns False to try another node."""
@@ -97,6 +122,7 @@ class StallRenewer:
                 if len(response.outcomes) != len(batch):
                     return False
                 apply_outcomes(batch, response, sent)
+                self.is_busy = True
             return not batch
         except grpc.RpcError as call:
             if _CLOSED not in str(call.details()):
@@ -109,6 +135,7 @@ class StallRenewer:
             never_finalized.discard(channel)
 
     def _report(self, batch: list[Grant], error: AttemptError, sent: _clock.Instant) -> None:
+        self._pause()
         apply_failure(batch, error, self._calls.explain(error), sent)
         self._calls.warn_if_lasting(error, min(grant.failing_since for grant in batch))
 
@@ -127,6 +154,7 @@ class StallRenewer:
 
     def _await_stall(self) -> bool:
         """Returns False if there is no further stall, or no lease."""
+        self._pause()
         began = now = _clock.now()
         while self._grants() and now.since(began) < _IDLE_SECONDS:
             Signal().wait(_POLL_SECONDS)  # Tests mock `time.sleep`.
