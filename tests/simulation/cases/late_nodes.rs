@@ -12,6 +12,16 @@ use crate::{
     script::Script,
 };
 
+fn request(wait_ms: u64) -> AcquireRequest {
+    AcquireRequest {
+        resource: "a".into(),
+        holder: "a".into(),
+        ttl_ms: 1_000,
+        wait_ms,
+        ..AcquireRequest::default()
+    }
+}
+
 /// Runs `work` while each of these nodes runs for 25 ms of every 100.
 async fn while_late<T>(script: &Script, hosts: &[u8], work: impl Future<Output = T>) -> T {
     let late = hosts
@@ -72,6 +82,48 @@ fn a_follower_forwards_few_calls_at_a_time_only_to_a_late_leader() {
     });
 }
 
+#[test]
+fn only_a_late_node_reports_congestion_and_not_one_with_slow_disks() {
+    check(patient, |mut script| async move {
+        let hosts @ [leader, ..] = script.start().await;
+        let is_congested = async |host| {
+            sleep(ms(1_200)).await;
+            let response = script.node(host).acquire(request(0)).await.unwrap();
+            response.header.unwrap().congested
+        };
+        let slow = script.slow_down(&hosts, ms(600));
+        assert!(!is_congested(leader).await);
+        drop(slow);
+        for host in hosts {
+            assert!(while_late(&script, &[leader], is_congested(host)).await);
+        }
+    });
+}
+
+#[test]
+fn the_status_counts_the_waiters_of_its_connection_that_have_no_turn_yet() {
+    let few_proposals = |seed| Scenario {
+        flags: vec![("max-in-flight", "16")],
+        ..quiet(seed)
+    };
+    check(few_proposals, |mut script| async move {
+        let [leader, followers @ ..] = script.start().await;
+        let node = script.node(leader);
+        let backlog = async || {
+            sleep(ms(100)).await;
+            let status = node.status().await.unwrap();
+            (status.backlog, status.header.unwrap().congested)
+        };
+        assert_eq!(backlog().await, (0, false));
+        let slow = script.slow_down(&followers, ms(300));
+        let waiters = join_all((0..20).map(|_| node.acquire(request(1_000))));
+        // One caller gets half of the proposals.
+        assert_eq!(join(waiters, backlog()).await.1, (12, true));
+        drop(slow);
+        assert_eq!(backlog().await, (0, false));
+    });
+}
+
 /// Clients stay at a leader that reports overload.
 #[test]
 fn a_full_leader_that_is_cut_off_reports_no_overload() {
@@ -83,15 +135,7 @@ fn a_full_leader_that_is_cut_off_reports_no_overload() {
         let [leader, one, other] = script.start().await;
         let _isolated = script.isolate(leader, [one, other]);
         let node = script.node(leader).with_deadline(ms(100));
-        let acquire = async |_| {
-            let request = AcquireRequest {
-                resource: "a".into(),
-                holder: "a".into(),
-                ttl_ms: 1_000,
-                ..AcquireRequest::default()
-            };
-            node.acquire(request).await.unwrap_err().code()
-        };
+        let acquire = async |_| node.acquire(request(0)).await.unwrap_err().code();
         let codes = join_all((0..40).map(&acquire)).await;
         assert!(codes.contains(&Code::ResourceExhausted), "{codes:?}");
         sleep(ms(1_000)).await;

@@ -10,7 +10,7 @@ use tonic::Status;
 use super::{LONG, check, ms, operator::assert_refused, quiet, with_blank_node};
 use crate::{
     control::{
-        Condition::{Held, Killed, PoweredOff, Stopped},
+        Condition::{Held, Killed, Paused, PoweredOff, Stopped},
         Host,
     },
     scenario::Scenario,
@@ -158,6 +158,22 @@ fn a_follower_does_not_know_the_outcome_of_a_forwarded_call_without_a_response()
             drop(hanging);
         });
         assert_unknown(result, "no response came");
+    });
+}
+
+#[test]
+fn a_follower_ends_the_calls_that_it_has_forwarded_to_a_replaced_leader() {
+    check(quiet, |mut script| async move {
+        let [leader, follower, _] = script.start().await;
+        script.fill_log(follower, 1).await;
+        let paused = script.control.impose([Paused(leader)]);
+        assert_unknown(
+            script.acquire_once(follower, ms(3_000)).await,
+            "another node leads",
+        );
+        script.fill_log(follower, 1).await;
+        drop(paused);
+        script.verify().await;
     });
 }
 

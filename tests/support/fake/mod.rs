@@ -80,7 +80,10 @@ pub struct NodeBehavior {
     pub in_touch: bool,
     /// Why the node does not take part in its cluster; empty if it does.
     pub why_no_part: &'static str,
+    /// The field of the same name in each header.
+    pub congested: bool,
     /// The fields of the same names in the status.
+    pub backlog: u64,
     pub why_no_grants: &'static str,
     pub faults: Vec<String>,
     pub warnings: Vec<String>,
@@ -164,6 +167,8 @@ impl FakeNode {
             floor: 0,
             in_touch: true,
             why_no_part: "",
+            congested: false,
+            backlog: 0,
             why_no_grants: "",
             faults: Vec::new(),
             warnings: Vec::new(),
@@ -319,6 +324,7 @@ impl NodeService {
                 }),
                 node_id: behavior.node_id,
                 why_no_part: behavior.why_no_part.to_owned(),
+                congested: behavior.congested,
             };
             (header, (behavior.script)(call, before))
         };
@@ -549,6 +555,7 @@ impl Cluster for NodeService {
             purged_index: state.behavior.purged_index,
             floor: state.behavior.floor,
             in_touch: state.behavior.in_touch,
+            backlog: state.behavior.backlog,
             why_no_grants: state.behavior.why_no_grants.to_owned(),
             faults: state.behavior.faults.clone(),
             warnings: state.behavior.warnings.clone(),

@@ -31,6 +31,16 @@ async fn read_limit(reads: &mut ReadGate) -> Option<usize> {
 }
 
 #[tokio::test]
+async fn a_connection_is_held_back_until_it_is_read() {
+    let mut reads = connection(true);
+    assert!(!reads.load.is_held_back());
+    assert_eq!(try_read(&mut reads), Poll::Pending);
+    assert!(reads.load.is_held_back());
+    read_limit(&mut reads).await;
+    assert!(!reads.load.is_held_back());
+}
+
+#[tokio::test]
 async fn a_node_on_time_renews_its_allowance() {
     let mut reads = connection(false);
     assert_eq!(read_limit(&mut reads).await, Some(READ_BYTES));

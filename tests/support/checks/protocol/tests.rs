@@ -56,7 +56,7 @@ fn header(applied_index: u64) -> Option<v1::ResponseHeader> {
             term: 1,
         }),
         node_id: 1,
-        why_no_part: String::new(),
+        ..Default::default()
     })
 }
 

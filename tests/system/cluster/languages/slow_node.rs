@@ -24,9 +24,8 @@ const DELAY: Duration = Duration::from_millis(1_600);
 /// The pause between two releases. Their responses excuse timeouts, and do not change the timeouts of new work.
 const RELEASE_PAUSE: Duration = Duration::from_millis(100);
 
-/// The retries that a client starts with, and those that it gains each second.
-const BUDGET: usize = 100;
-const BUDGET_PER_SECOND: u128 = 5;
+/// The smallest window allows 40 failed attempts a second. Without it, each hold would make two or more.
+const FAILURES_PER_SECOND_MAX: usize = 60;
 
 pub(super) async fn slow_node(language: Language) {
     let nodes = Nodes::start(3).await;
@@ -45,7 +44,7 @@ pub(super) async fn slow_node(language: Language) {
     })
     .await;
     meets_deadline("an overloaded leader", async || {
-        with_lease(&driver, &nodes, retries_have_a_budget(&driver, &nodes)).await
+        with_lease(&driver, &nodes, retries_are_paced(&driver, &nodes)).await
     })
     .await;
 }
@@ -119,8 +118,8 @@ async fn new_work_stays_at_a_slow_leader(driver: &Driver, nodes: &Nodes) -> Tria
     }
 }
 
-async fn retries_have_a_budget(driver: &Driver, nodes: &Nodes) -> Trial {
-    const HOLDS: usize = 50;
+async fn retries_are_paced(driver: &Driver, nodes: &Nodes) -> Trial {
+    const HOLDS: usize = 100;
     nodes.script(|call| match call {
         "acquire" => {
             let failure = Failure::new(Reason::Overloaded, "the node is late");
@@ -128,26 +127,22 @@ async fn retries_have_a_budget(driver: &Driver, nodes: &Nodes) -> Trial {
         }
         _ => Action::Answer,
     });
-    let completed = || nodes.count("renew") + nodes.count("release");
-    let (started, before, completed_before) = (Instant::now(), nodes.count("acquire"), completed());
+    let before = nodes.count("acquire");
     let resources = request_many(driver, HOLDS);
     let attempts = || nodes.count("acquire") - before;
-    wait_until("the holds are retried", || attempts() >= HOLDS + BUDGET / 2).await;
-    // Without a budget, each hold would make seven attempts or more.
-    sleep(Duration::from_secs(3)).await;
-    let attempts = attempts();
-    let gained =
-        usize::try_from(started.elapsed().as_millis() * BUDGET_PER_SECOND / 1_000).unwrap();
-    // A client may count the seconds in whole steps, and a response may have been on its way at the start.
-    let allowed = HOLDS + BUDGET + gained + (completed() - completed_before) + 10;
+    // Each failure shrinks the window by half a permit, from twice the permits in use.
+    wait_until("the window has shrunk", || attempts() >= 4 * HOLDS).await;
+    let (started, earlier) = (Instant::now(), attempts());
+    sleep(Duration::from_secs(2)).await;
+    let count = attempts() - earlier;
+    let allowed = FAILURES_PER_SECOND_MAX * usize::try_from(started.elapsed().as_secs()).unwrap();
 
-    // An empty budget ends no call.
     nodes.script(|_| Action::Answer);
     expect_held(driver, &resources).await;
-    match attempts <= allowed {
+    match count <= allowed {
         true => Ok(()),
         false => Err(format!(
-            "{HOLDS} holds took {attempts} attempts, and the budget allows {allowed}"
+            "{count} attempts have failed, instead of {allowed}"
         )),
     }
 }
