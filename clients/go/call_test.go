@@ -54,13 +54,15 @@ func TestSlowNodesGetLongerAttempts(t *testing.T) {
 }
 
 func TestRefusalsOfAnIsolatedNodeDoNotKeepAttemptsShort(t *testing.T) {
-	simulate(t, on("Inspect", func(e *exchange) {
-		if e.node == 3 {
+	simulate(t, func(e *exchange) {
+		switch {
+		case e.at == 0 && e.method == "Status":
+		case e.node == 3:
 			e.fail(codes.Unavailable, nil)
-		} else {
+		default:
 			e.delay(1500 * ms)
 		}
-	}), func(f *fake) {
+	}, func(f *fake) {
 		equal(f, f.inspectCode(), codes.OK)
 		f.wantCalls("Inspect1 Inspect2 Inspect3 Inspect1 Inspect2 Inspect3 Inspect1")
 	})

@@ -118,17 +118,16 @@ func (conn *connection) ask(onAnswer func(*pb.StatusResponse)) {
 	}()
 }
 
-// askWhetherSlow takes back the effects of a timeout if the node turns out to work. Calls through its followers
-// would make a leader slower. If the node even has CPU time to spare, commits are slow, and need a large window.
+// askWhetherSlow takes back the effects of a timeout if the node turns out to work.
 func (c *Client) askWhetherSlow(n *node, sentAt time.Duration) {
 	r := c.router
 	timedOutAt := r.now()
 	n.currentConnection().ask(func(state *pb.StatusResponse) {
-		if !state.InTouch {
-			return
-		}
-		n.failedAt.Store(nil)
-		if r.now()-timedOutAt < urgentTimeout && !state.Header.Congested {
+		switch {
+		case !state.InTouch:
+		case state.Header.GetCongested() || r.now()-timedOutAt >= urgentTimeout:
+			n.failedAt.Store(nil) // Calls through its followers would make a busy leader slower.
+		default: // It has CPU time to spare, so commits are slow, and need a large window.
 			r.latency.note(timedOutAt-sentAt, r.now())
 			c.window.open()
 		}

@@ -173,20 +173,23 @@ func TestConcurrentCallsReportThatThereIsNoLeader(t *testing.T) {
 	})
 }
 
-func TestCallsReturnToALeaderThatIsOnlySlow(t *testing.T) {
-	for isInTouch, want := range map[bool]int{false: 2, true: 1} {
+func TestCallsReturnOnlyToABusyLeader(t *testing.T) {
+	for _, c := range []struct {
+		delay                  time.Duration
+		isCongested, isInTouch bool
+		want                   int
+	}{{0, false, true, 2}, {0, true, false, 2}, {0, true, true, 1}, {urgentTimeout, false, true, 1}} {
 		simulate(t, func(e *exchange) {
-			e.asLeader()
 			if hangFirst("Inspect")(e); e.method == "Status" && e.at > 0 {
-				e.response.(*pb.StatusResponse).InTouch = isInTouch
-				e.delay(300 * ms)
+				e.response.(*pb.StatusResponse).InTouch, e.header.Congested = c.isInTouch, c.isCongested
+				e.delay(c.delay)
 			}
 		}, func(f *fake) {
 			for range 3 {
 				equal(f, f.inspectCode(), codes.OK)
 				time.Sleep(500 * ms)
 			}
-			equal(f, f.last("Inspect").node, want)
+			equal(f, f.last("Inspect").node, c.want)
 		})
 	}
 }
@@ -285,8 +288,7 @@ func TestWaiterStaysAtALeaderThatAnswersItsProbesLate(t *testing.T) {
 		if e.is("Acquire", 1) {
 			e.delay(8 * time.Second)
 		} else if e.method == "Status" && e.at > 0 {
-			e.asLeader()
-			e.header.Congested = true
+			e.header.NodeId, e.header.Leader.NodeId, e.header.Congested = uint64(e.node), 1, true
 			e.delay(min(e.at/2, 1500*ms))
 		}
 	}, func(f *fake) {

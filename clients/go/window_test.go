@@ -31,9 +31,6 @@ func (f *fake) takePermit() *permit {
 	return p
 }
 
-// asLeader lets node 1 say that it leads.
-func (e *exchange) asLeader() { e.header.NodeId, e.header.Leader.NodeId = uint64(e.node), 1 }
-
 // holdTogether takes different locks, and returns when all holds have succeeded.
 func (f *fake) holdTogether(count int, options ...Option) {
 	var group sync.WaitGroup
@@ -320,7 +317,7 @@ func TestWaiterPostponesNoTimeoutInAnOutage(t *testing.T) {
 
 func TestBatchKeepsItsWindowIfTheDisksTurnSlowerThanTheTimeout(t *testing.T) {
 	simulate(t, func(e *exchange) {
-		if e.asLeader(); e.at > 0 {
+		if e.at > 0 {
 			slowDisks(1200 * ms)(e)
 		}
 	}, func(f *fake) {

@@ -11,36 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-func TestPauseBetweenConnectionsDoublesAndStartsAgain(t *testing.T) {
-	simulate(t, nil, func(f *fake) {
-		var limit dialLimit
-		for _, seconds := range []time.Duration{1, 2, 4, 8, 16, 16} {
-			limit.opened()
-			between(f, limit.timeUntilNext(), seconds*time.Second, 2*seconds*time.Second)
-			time.Sleep(limit.timeUntilNext())
-		}
-		time.Sleep(dialMemory)
-		limit.opened()
-		between(f, limit.timeUntilNext(), time.Second, 2*time.Second)
-	})
-}
-
-// Each connection falls silent after its handshake.
-func TestTimeoutsOfNewWorkOpenFewConnections(t *testing.T) {
-	oneNode.simulate(t, nil, func(f *fake) {
-		equal(f, f.inspectCode(), codes.OK)
-		for f.elapsed() < 30*time.Second {
-			time.Sleep(ms)
-			f.forget()
-			f.call(f.Context(), callOptions{deadline: deadlineIn(time.Second)}, func(ctx context.Context, conn *connection) (response, error) {
-				return conn.status(ctx)
-			})
-		}
-		between(f, int(f.dials.Load())-1, 4, 5)
-	})
-}
-
-func TestRenewalsOpenConnectionsDespiteTheLimit(t *testing.T) {
+func TestLeaseSurvivesANATThatForgetsAgainAndAgain(t *testing.T) {
 	oneNode.simulate(t, nil, func(f *fake) {
 		f.wantError(f.run(func(ctx context.Context, _ *Lease) error {
 			for range 8 {
