@@ -234,6 +234,9 @@ async fn waits_become_single_calls_if_a_second_stream_is_refused() {
         .proxy
         .set_policy(StreamPolicy::Refuse(Code::Unavailable));
     let _waits = spawn_waits(&setup.client, 513);
+    wait_until("the stream is full", || setup.node.count("acquire") == 512).await;
+    // The client then asks whether the node has accepted them.
+    setup.clock.advance(SECOND / 100);
     wait_until("all requests wait", || setup.node.count("acquire") >= 513).await;
     assert!(setup.proxy.traffic().single_calls > 0);
 }

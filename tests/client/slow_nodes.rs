@@ -1,6 +1,6 @@
 //! A slow node is not a dead one, and a recall is no failure.
 //!
-//! Only the tests advance the client's clock, so a delay of the machine neither ends an excuse nor refills the budget.
+//! Only the tests advance the client's clock, so a delay of the machine does not end an excuse.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,22 +15,22 @@ use fencepost_testing::{
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::hold::{ManualClock, hold, in_time};
+use crate::hold::{ManualClock, hold};
 use crate::pipeline::use_stream;
 use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire_grant, waiting_request};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A client of a leader and a follower, which both answer all calls at first.
-pub(super) struct Setup {
-    pub(super) leader: FakeNode,
-    pub(super) follower: FakeNode,
-    pub(super) clock: Arc<ManualClock>,
-    pub(super) client: Client,
+struct Setup {
+    leader: FakeNode,
+    follower: FakeNode,
+    clock: Arc<ManualClock>,
+    client: Client,
 }
 
 impl Setup {
-    pub(super) async fn new() -> Self {
+    async fn new() -> Self {
         let setup = Self::with_options(Options::default()).await;
         use_stream(&setup.client, &setup.leader).await;
         setup
@@ -57,13 +57,7 @@ impl Setup {
     }
 
     /// The first `count` calls with this name take `duration` on the client's clock, and the leader then performs the action.
-    pub(super) fn script(
-        &self,
-        name: &'static str,
-        count: usize,
-        duration: Duration,
-        action: fn() -> Action,
-    ) {
+    fn script(&self, name: &'static str, count: usize, duration: Duration, action: fn() -> Action) {
         let clock = Arc::clone(&self.clock);
         let script = move |call, before| {
             if call != name || before >= count {
@@ -83,7 +77,7 @@ impl Setup {
     }
 
     /// The attempts at the leader and at the follower.
-    pub(super) fn counts(&self, call: &str) -> (usize, usize) {
+    fn counts(&self, call: &str) -> (usize, usize) {
         (self.leader.count(call), self.follower.count(call))
     }
 
@@ -91,14 +85,14 @@ impl Setup {
         let leader = self.client.leader();
         leader.is_some_and(|leader| leader.as_str() == self.leader.address)
     }
+}
 
-    pub(super) fn spawn_acquires(&self, count: usize, wait: Duration) -> JoinSet<bool> {
-        let acquire = |_| {
-            let (client, mut request) = (self.client.clone(), waiting_request(&self.client, wait));
-            async move { client.acquire_with(&mut request).await.is_ok() }
-        };
-        (0..count).map(acquire).collect()
-    }
+pub(super) fn spawn_acquires(client: &Client, count: usize, wait: Duration) -> JoinSet<bool> {
+    let acquire = |_| {
+        let (client, mut request) = (client.clone(), waiting_request(client, wait));
+        async move { client.acquire_with(&mut request).await.is_ok() }
+    };
+    (0..count).map(acquire).collect()
 }
 
 fn overloaded() -> Action {
@@ -128,8 +122,6 @@ async fn new_work_keeps_its_node_and_stream_while_other_calls_complete() {
             (setup.counts("acquire"), setup.leader.streams()),
             ((2, 0), (1, 1))
         );
-        let last_timeout = setup.leader.timeouts().pop().flatten();
-        assert_eq!(last_timeout.unwrap(), "9995000u", "half of the rest");
     }
 }
 
@@ -186,7 +178,7 @@ async fn calls_return_to_a_leader_that_answers_its_status_late() {
     let script = move |call, before| match (call, before) {
         ("acquire", 0) => Action::NoAnswer,
         ("status", _) => {
-            clock.advance(SECOND / 5);
+            clock.advance(SECOND / 2);
             Action::Answer
         }
         _ => Action::Answer,
@@ -239,37 +231,6 @@ async fn a_release_leaves_an_overloaded_leader_that_completes_nothing() {
 }
 
 #[tokio::test]
-async fn an_empty_budget_slows_only_new_work_and_ends_no_call() {
-    let setup = Setup::new().await;
-    let grant = acquire_grant(&setup.client).await;
-    setup.leader.configure(|node| {
-        node.script = Box::new(|call, before| match (call, before) {
-            ("acquire", _) | ("release", 0..3) => overloaded(),
-            _ => Action::Answer,
-        });
-    });
-    let calls = setup.spawn_acquires(50, Duration::ZERO);
-    let expect_retries = async |count| {
-        let retries = || setup.leader.count("acquire").saturating_sub(1 + 50);
-        wait_until("the budget is used up", || retries() >= count).await;
-        // Each call looks at the budget meanwhile.
-        sleep(SECOND).await;
-        assert_eq!(retries(), count);
-    };
-    expect_retries(100).await;
-    setup.clock.advance(SECOND);
-    expect_retries(105).await;
-    let release = setup
-        .client
-        .release(&grant.resource, &grant.holder, grant.token.value());
-    in_time(release).await.unwrap();
-    expect_retries(106).await;
-    setup.script("acquire", 0, Duration::ZERO, overloaded);
-    setup.clock.advance(SECOND);
-    assert_eq!(in_time(calls.join_all()).await, [true; 50]);
-}
-
-#[tokio::test]
 async fn a_late_probe_cancels_no_waiter_while_calls_complete() {
     let setup =
         Setup::with_options(Options::default().single_calls(true).follow_members(false)).await;
@@ -278,7 +239,7 @@ async fn a_late_probe_cancels_no_waiter_while_calls_complete() {
         .leader
         .configure(|node| node.script = Box::new(|_, _| Action::NoAnswer));
     let (_wait, before) = (
-        setup.spawn_acquires(1, LONG_TIMEOUT),
+        spawn_acquires(&setup.client, 1, LONG_TIMEOUT),
         setup.leader.count("status"),
     );
     wait_until("two probes time out", || {
@@ -336,7 +297,9 @@ async fn a_recalled_waiter_repeats_its_request_on_the_same_stream() {
         .leader
         .configure(|node| node.script = Box::new(script));
     assert_eq!(
-        setup.spawn_acquires(1, LONG_TIMEOUT).join_all().await,
+        spawn_acquires(&setup.client, 1, LONG_TIMEOUT)
+            .join_all()
+            .await,
         [true]
     );
     let attempts = setup.leader.acquires().into_iter().map(|it| it.attempt);
@@ -348,16 +311,14 @@ async fn a_recalled_waiter_repeats_its_request_on_the_same_stream() {
 }
 
 #[tokio::test]
-async fn an_early_or_unmarked_recall_is_a_failure_of_the_node() {
+async fn a_waiter_stays_after_an_early_recall_and_leaves_after_an_unmarked_one() {
     let unmarked: fn() -> Action =
         || Action::Fail(Failure::new(Reason::UnknownOutcome, "recalled"));
-    for (age, action) in [(SECOND, unmarked), (Duration::ZERO, recall)] {
+    for (age, action, counts) in [(SECOND, unmarked, (1, 1)), (Duration::ZERO, recall, (2, 0))] {
         let setup = Setup::new().await;
-        setup.script("acquire", usize::MAX, age, action);
-        assert_eq!(
-            setup.spawn_acquires(1, LONG_TIMEOUT).join_all().await,
-            [true]
-        );
-        assert_eq!(setup.counts("acquire"), (1, 1));
+        setup.script("acquire", 1, age, action);
+        let waiter = spawn_acquires(&setup.client, 1, LONG_TIMEOUT);
+        assert_eq!(waiter.join_all().await, [true]);
+        assert_eq!(setup.counts("acquire"), counts);
     }
 }

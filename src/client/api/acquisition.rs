@@ -95,7 +95,10 @@ impl Client {
         &self,
         request: &mut AcquireRequest,
     ) -> Result<AcquireOutcome, Error> {
-        let mut attempts = self.attempts::<Acquire>().with_wait(request.wait);
+        let mut attempts = self
+            .attempts::<Acquire>()
+            .with_wait(request.wait)
+            .with_latest(self.latest);
         // The outcome of an earlier call may be unknown, and no failure of this one changes that.
         attempts.outcome_unknown = request.outcome_unknown;
         let mut on_drop = WithdrawOnDrop::new(self, request, &mut attempts);

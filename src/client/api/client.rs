@@ -33,6 +33,8 @@ pub struct Client {
     pub(crate) timeout: Duration,
     /// Set in the clone that makes the further calls of a hold.
     has_begun: bool,
+    /// Set in the clone of a scheduled job. No attempt to acquire starts after it.
+    pub(super) latest: Option<BootInstant>,
 }
 
 /// The clock, the random numbers and the network that a client uses. A simulation provides its own.
@@ -129,6 +131,7 @@ impl Client {
         Ok(Self {
             timeout: state.options.timeout,
             has_begun: false,
+            latest: None,
             state: Arc::new(state),
             renewer: Arc::default(),
         })
@@ -187,6 +190,13 @@ impl Client {
             has_begun: true,
             ..self.clone()
         }
+    }
+
+    /// Makes this the client of a scheduled job that begins now. The job passes a batch of other holds. It asks for no
+    /// grant after its `minimum`, because another replica may have run it and freed the lock by then.
+    pub(crate) fn begin_scheduled_job(&mut self, minimum: Duration) {
+        self.has_begun = true;
+        self.latest = Some(self.now().plus(minimum.max(self.timeout)));
     }
 
     pub(crate) fn with_cluster<T>(&self, read: impl FnOnce(&KnownCluster) -> T) -> Option<T> {

@@ -48,11 +48,6 @@ pub(crate) fn delay(reason: BackoffReason, round: u32, fraction: f64) -> Duratio
         .max(hint.min(HINT_MAX))
 }
 
-/// The delay before a call looks again at an empty budget of retries.
-pub(crate) fn budget_delay(fraction: f64) -> Duration {
-    RETRY_DELAY.mul_f64(1.0 + fraction)
-}
-
 /// The additional delay of a watch after `failures` in a row: none during an election, and then up to a second. Unlike
 /// a waiter or a holder, a watch loses nothing if it returns late.
 pub(crate) fn outage_delay(failures: u32, fraction: f64) -> Duration {

@@ -47,7 +47,7 @@ pub enum ErrorKind {
     Refused,
     /// The cluster does not know the caller, or the caller lacks a permission. The message says which.
     Denied,
-    /// The cluster or the caller is at a limit, or a disk is nearly full. Waiting did not help, or cannot help.
+    /// The cluster, the caller or this client is at a limit, or a disk is nearly full. Waiting did not help, or cannot help.
     Exhausted,
     /// The call timed out, and certainly had no effect.
     Unavailable,
@@ -163,6 +163,9 @@ pub enum Cause {
         /// The reason, as a part of a sentence.
         why: String,
     },
+    /// A hold with a [minimum](crate::Hold::at_least) has waited behind other calls of this client for too long, so
+    /// nothing was sent.
+    TooLate,
 }
 
 impl Error {
@@ -396,6 +399,10 @@ impl fmt::Display for Cause {
                 write!(f, "{address} does not have this call: {why}")
             }
             Self::BadAnswer { detail } => f.write_str(detail),
+            Self::TooLate => f.write_str(
+                "the request has waited behind other calls of this client for longer than its minimum hold, so it \
+                 could repeat a job that has finished elsewhere; start fewer holds at once",
+            ),
             Self::WrongPort { address } => write!(
                 f,
                 "{address} is not a client port of a fencepost node; the defaults are 7100 (clients), 7200 (peers) \
@@ -414,7 +421,7 @@ impl Cause {
     /// it short.
     pub(crate) const fn weight(&self) -> u8 {
         match self {
-            Self::NoAnswer { .. } => 0,
+            Self::NoAnswer { .. } | Self::TooLate => 0,
             Self::Unreachable { .. } | Self::ConnectionBroken { .. } => 1,
             Self::NodeError { .. }
             | Self::Forming { .. }

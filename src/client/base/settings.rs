@@ -115,7 +115,7 @@ impl Options {
     /// from the leader can delay a call by this time. Changes of the members or of the leader
     /// get at least half of [`timeout`](Self::timeout) instead.
     ///
-    /// While a node is slow but completes calls, attempts there get up to five times as long. Renewals do not.
+    /// While a node is slow but completes calls, attempts there may take up to 5 s. Renewals do not.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout.max(TIMEOUT_MIN);

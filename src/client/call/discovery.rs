@@ -254,20 +254,14 @@ impl ClientState {
 
     /// Asks the node at `address` for its status, and learns the members of the cluster from it.
     pub(crate) async fn probe(self: &Arc<Self>, address: &Address, timeout: Duration) -> Probe {
-        let (request, sent) = (StatusRequest {}, self.clock.now());
         // Many clients may start together, and a handshake that is given up has cost the node as much as any other. Later, a
         // waiter cannot afford a long one.
         self.connections.fit_handshakes(address, timeout);
         let status = self
-            .send_once::<ShowStatus>(address, request, timeout)
+            .send_once::<ShowStatus>(address, StatusRequest {}, timeout)
             .await;
         self.connections.fit_handshakes(address, Duration::ZERO);
-        let (status, now) = (status?, self.clock.now());
-        self.view()
-            .slow_nodes
-            .node_mut(address)
-            .delay
-            .record_call(sent, now);
+        let status = status?;
         self.learn_members(address, &status);
         Ok(status)
     }

@@ -1,7 +1,7 @@
 //! Follows the members of the cluster, whose machines may all be replaced while a program runs.
 //!
-//! The first `Status` calls bring a list of the members, and a background task reads it again. That task also measures
-//! the node's queueing delay, but changes nothing else: a node that has lost its cluster still answers `Status`, and
+//! The first `Status` calls bring a list of the members, and a background task reads it again. That task also sees which
+//! waiters the node has accepted, but changes nothing else: a node that has lost its cluster still answers `Status`, and
 //! must not look healthy because of it.
 //!
 //! A learned address has the TLS settings of the endpoints, and calls try it only after them. [`member_lists`] says
@@ -160,7 +160,7 @@ impl ClientState {
     /// Returns whether the node has a current list.
     async fn read_members_at(self: &Arc<Self>, address: &Address) -> bool {
         let timeout = self.options.attempt_timeout;
-        let status = self.timed_status(address, timeout).await;
+        let status = self.read_status_at(address, timeout).await;
         status.is_some_and(|status| self.learn_members(address, &status))
     }
 

@@ -6,10 +6,11 @@
 //! current.
 //!
 //! An attempt first needs a [`permit`] from the congestion window. [`congestion`] runs its timer, and tells the window
-//! what its result means.
+//! what its result means. [`ask`] calls `Status` to learn about requests that have no response.
 //!
 //! [`state`] defines what all clones of a client share. The other modules here add its methods.
 
+mod ask;
 pub(crate) mod attempts;
 mod congestion;
 mod discovery;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::ResponseHeader;
+use tokio::time::sleep;
 use tonic::{Code, Status};
 
 use super::attempts::{AttemptError, RECALL_AGE_MIN};
@@ -20,6 +21,9 @@ use crate::transport::pipeline::SILENT;
 
 /// The error of h2 for an answer of HTTP/1.
 const HTTP1_AS_FRAME: &str = "frame with invalid size";
+
+/// No node recalls a young call. Repeating such a call at once could become a busy loop.
+const EARLY_RECALL_PAUSE: Duration = Duration::from_millis(100);
 
 impl ClientState {
     /// Checks the header of a response and learns the leader from it. Here and below, `sent` is when the attempt began.
@@ -153,6 +157,9 @@ impl ClientState {
     ) -> AttemptError {
         self.connections.reread_refused_token(status, sent).await;
         let mut error = self.read_status(status, address, sent, now);
+        if matches!(error.next, NextStep::Recalled) && now.since(sent) < RECALL_AGE_MIN / 2 {
+            Box::pin(sleep(EARLY_RECALL_PAUSE)).await;
+        }
         let mut view = self.view();
         // A refusal has no header that would show whether a stranger has sent it.
         if matches!(error.next, NextStep::Fail(_)) && view.member_lists.has_left(address) {
@@ -173,8 +180,7 @@ impl ClientState {
         let mut view = self.view();
         view.router.mark_reachable(address);
         let mut error = node_error(failure, address);
-        // No node recalls a young call. Repeating such a call at once could become a busy loop.
-        if is_recall(failure) && now.since(sent) >= RECALL_AGE_MIN / 2 {
+        if is_recall(failure) {
             error.next = NextStep::Recalled;
         } else if failure.deadline && view.slow_nodes.is_excused(address, sent, now) {
             error.next = NextStep::Excused;

@@ -1,6 +1,5 @@
 //! One call: sends the request, and retries where that is safe, until a response arrives or the timeout expires.
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,16 +9,15 @@ use tracing::warn;
 
 use super::attempts::{AttemptError, Attempts};
 use super::members::{MEMBERS_INTERVAL, MEMBERS_INTERVAL_MIN};
-use super::permit::Permit;
+use super::permit::PermitGuard;
 use super::response;
 use super::state::ClientState;
 use crate::base::address::Address;
 use crate::base::backoff;
 use crate::base::clock::BootInstant;
 use crate::base::error::{Cause, Error, NextStep};
-use crate::routing::progress::{Completion, Timer};
+use crate::routing::progress::Timer;
 use crate::routing::router::Router;
-use crate::routing::window::Lane;
 use crate::transport::method::Method;
 use crate::transport::pipeline::OperationError;
 
@@ -44,22 +42,21 @@ impl ClientState {
         attempts: &mut Attempts,
         mut prepare: impl FnMut(BootInstant) -> M::Request + Send,
     ) -> Result<Answer<M::Response>, Error> {
-        let (mut permit, mut scout) = (None, None);
+        let mut permit = None;
         loop {
-            self.verify(attempts).await?;
-            if attempts.needs_budget() {
-                // This and the wait for a permit are rare, and should not enlarge the future of each call.
-                Box::pin(self.take_retry(attempts)).await?;
-            }
+            // The permit comes first, so that a large first batch awaits the first contact in the window.
             if let (None, Some(lane)) = (&permit, attempts.lane()) {
-                permit = self.try_permit(scout.as_ref().map_or(lane, |_| Lane::Immediate));
-                if permit.is_none() {
-                    permit = Some(Box::pin(self.wait_for_permit(lane, attempts)).await?);
-                    // Another cluster may have answered in the meantime.
-                    continue;
-                }
+                permit = Some(match self.try_permit(lane) {
+                    Some(permit) => permit,
+                    // This is rare, and should not enlarge the future of each call.
+                    None => Box::pin(self.wait_for_permit(lane, attempts)).await?,
+                });
             }
+            self.verify(attempts).await?;
             let sent = self.clock.now();
+            if attempts.is_too_late(sent) {
+                return Err(self.too_late_error(attempts));
+            }
             if attempts.remaining(sent).is_zero() || !attempts.has_time_for_attempt(sent) {
                 return Err(self.timeout_error(attempts));
             }
@@ -77,10 +74,6 @@ impl ClientState {
                 Ok(response) => return Ok(Answer { response, sent }),
                 Err(error) => error,
             };
-            let may_scout = attempts.is_new_work() && attempts.remaining_wait(sent).is_zero();
-            if may_scout && M::NEEDS_LEADER && scout.is_none() && self.is_timeout(&error, sent) {
-                scout = self.scout.try_acquire().ok();
-            }
             if let Some(kind) = attempts.record_failure(address, error) {
                 return Err(self.error(attempts, kind));
             }
@@ -96,91 +89,42 @@ impl ClientState {
         attempts: &mut Attempts,
         address: &Address,
         request: M::Request,
-        mut permit: Option<Permit<'_>>,
+        mut permit: Option<PermitGuard>,
         sent: BootInstant,
     ) -> Result<M::Response, AttemptError> {
-        let admission = permit.as_ref().and_then(Permit::admission);
-        let (timer, limit) = self.plan_attempt(attempts, address, admission, sent);
+        let (timer, limit) = self.plan_attempt(attempts, address, sent);
         attempts.count += 1;
         if attempts.count > 1 {
             self.resends.fetch_add(1, Ordering::Relaxed);
         }
+        let may_wait = !attempts.remaining_wait(sent).is_zero();
         if let Some(permit) = &mut permit {
-            permit.record_send(address, sent);
+            permit.record_send(address, may_wait, sent);
         }
         attempts.is_in_flight = true;
-        let may_wait = !attempts.remaining_wait(sent).is_zero();
         let response = tokio::select! {
             biased;
             response = self.send_timed::<M>(address, request, timer, limit) => response,
-            never = self.while_waiting(&mut permit), if may_wait => match never {},
+            never = self.follow_members_closely(), if may_wait => match never {},
         };
         attempts.is_in_flight = false;
         match &response {
-            Ok(response) => {
-                let has_waited = may_wait && !M::is_immediate(response);
-                self.record_response::<M>(address, response, sent, timer.is_urgent, has_waited);
-            }
+            Ok(response) => self.record_response::<M>(address, response, permit, sent, may_wait),
             Err(error) => {
                 let now = self.clock.now();
+                let took = match error.cause {
+                    Cause::NoAnswer { waited, .. } => waited,
+                    _ => now.since(sent),
+                };
                 attempts.record_timing(error, timer.timeout, sent, now);
-                self.record_failure(address, error, now);
-                if M::NEEDS_LEADER && matches!(error.next, NextStep::TryNextNode) {
-                    self.view().unanswered = Some((now, error.cause.clone()));
+                self.refresh_members_after(error, now);
+                if M::NEEDS_LEADER {
+                    self.record_failed_attempt(permit, error, took);
+                    self.ask_whether_slow(address, error, took, !may_wait);
                 }
             }
         }
-        if let Some(permit) = &mut permit {
-            permit.leave(|| match &response {
-                Ok(_) => self.signal_of_completion(address, sent),
-                Err(error) => self.signal_of_failure(error, sent),
-            });
-        }
         response
-    }
-
-    /// Returns whether an attempt that was `sent` has run out of time, at the client or at its node.
-    fn is_timeout(&self, error: &AttemptError, sent: BootInstant) -> bool {
-        let is_late = self.clock.now().since(sent) >= self.options.attempt_timeout / 2;
-        match error.cause {
-            Cause::NoAnswer { .. } => true,
-            _ => error.outcome_unknown && is_late,
-        }
-    }
-
-    /// Waits until the budget has a retry, or the call is due for its last attempt.
-    async fn take_retry(&self, attempts: &mut Attempts) -> Result<(), Error> {
-        let mut postponed_until = self.clock.now();
-        loop {
-            // One timeout can hit more calls than the budget has retries. They then queue here as they would in the
-            // window.
-            if !attempts.round.is_overloaded() {
-                self.postpone_while_completing(attempts, &mut postponed_until);
-            }
-            let now = self.clock.now();
-            if attempts.remaining(now).is_zero() {
-                return Err(self.timeout_error(attempts));
-            }
-            if self.view().retry_budget.take(now) {
-                break;
-            }
-            let delay = backoff::budget_delay(self.rng.fraction());
-            let Some(pause) = attempts.budget_pause(delay, now) else {
-                break;
-            };
-            self.warn_if_due(attempts, now);
-            tokio::time::sleep(pause).await;
-        }
-        attempts.record_payment();
-        Ok(())
-    }
-
-    /// Runs during an attempt that may wait in a queue.
-    async fn while_waiting(self: &Arc<Self>, permit: &mut Option<Permit<'_>>) -> Infallible {
-        if let Some(permit) = permit {
-            permit.leave_when_accepted().await;
-        }
-        self.follow_members_closely().await
     }
 
     /// Sends a renewal to one node, without retries, and waits until the deadline of `attempts`. If there is no answer
@@ -206,7 +150,7 @@ impl ClientState {
                 let now = self.clock.now();
                 self.connections.retire_stuck_streams(&address, patience);
                 let silence = self.timed_out(&address, patience, sent, now);
-                self.record_failed_renewal(&address, &silence);
+                self.record_failed_renewal(&address, &silence, patience);
                 attempts.record_failure(address.clone(), silence);
                 on_silence(self.timeout_error(attempts));
                 answer.await
@@ -214,11 +158,11 @@ impl ClientState {
         };
         match answer {
             Ok(response) => {
-                self.record_response::<M>(&address, &response, sent, true, false);
+                self.record_response::<M>(&address, &response, None, sent, false);
                 Ok(Answer { response, sent })
             }
             Err(error) => {
-                self.record_failed_renewal(&address, &error);
+                self.record_failed_renewal(&address, &error, self.clock.now().since(sent));
                 Err(match attempts.record_failure(address.clone(), error) {
                     Some(kind) => self.error(attempts, kind),
                     None => self.timeout_error(attempts),
@@ -231,21 +175,27 @@ impl ClientState {
         self: &Arc<Self>,
         address: &Address,
         response: &M::Response,
+        permit: Option<PermitGuard>,
         sent: BootInstant,
-        is_urgent: bool,
-        has_waited: bool,
+        may_wait: bool,
     ) {
-        if M::NEEDS_LEADER {
-            let call = Completion {
-                sent,
-                is_urgent,
-                has_waited,
-                node_id: M::header(response).map_or(0, |header| header.node_id),
-            };
-            let now = self.clock.now();
-            let mut view = self.view();
-            view.slow_nodes.record_completion(address, call, now);
-            view.retry_budget.refill();
+        if M::NEEDS_LEADER
+            && let Some(header) = M::header(response)
+        {
+            let (now, mut view) = (self.clock.now(), self.view());
+            view.last_failure.end(now);
+            let progress = &mut view.slow_nodes.node_mut(address).progress;
+            progress.record(sent, header.node_id, now);
+            if !may_wait {
+                view.slow_nodes.record_latency(now.since(sent), now);
+            }
+            drop(view);
+            if let Some(permit) = permit {
+                permit.complete(now.since(sent), header.congested, now);
+            }
+            if header.congested {
+                self.fit_probes(address, header, now);
+            }
         }
         self.refresh_members(MEMBERS_INTERVAL, sent);
         if let Some(events) = &self.events {
@@ -253,20 +203,22 @@ impl ClientState {
         }
     }
 
-    /// Reads the members if another node may help. Measures the delay of a silent node, whose late answer would show
-    /// that it is only slow.
-    fn record_failure(self: &Arc<Self>, address: &Address, error: &AttemptError, now: BootInstant) {
+    /// Reads the members if another node may help.
+    fn refresh_members_after(self: &Arc<Self>, error: &AttemptError, now: BootInstant) {
         if matches!(error.next, NextStep::TryNextNode | NextStep::TrySameNode) {
             self.refresh_members(MEMBERS_INTERVAL_MIN, now);
         }
-        if matches!(error.next, NextStep::TryNextNode) && error.outcome_unknown {
-            self.measure_delay(address);
-        }
     }
 
-    fn record_failed_renewal(self: &Arc<Self>, address: &Address, error: &AttemptError) {
+    fn record_failed_renewal(
+        self: &Arc<Self>,
+        address: &Address,
+        error: &AttemptError,
+        took: Duration,
+    ) {
         let now = self.clock.now();
-        self.record_failure(address, error, now);
+        self.refresh_members_after(error, now);
+        self.ask_whether_slow(address, error, took, true);
         let slow_nodes = &mut self.view().slow_nodes;
         match error.next {
             NextStep::Excused => slow_nodes.record_late_renewal(address, now),
@@ -311,7 +263,6 @@ impl ClientState {
         let timer = Timer {
             sent: self.clock.now(),
             timeout,
-            silence_max: timeout,
             is_urgent: M::IS_URGENT,
         };
         self.send_timed::<M>(address, request, timer, timeout).await

@@ -17,9 +17,10 @@ use crate::base::rng::Rng;
 use crate::base::settings::Options;
 use crate::leases::cleanup::Cleanup;
 use crate::leases::slot_callers::SlotCallers;
+use crate::routing::acceptance::Unaccepted;
 use crate::routing::known_cluster::{ClusterConflict, KnownCluster};
+use crate::routing::last_failure::LastFailure;
 use crate::routing::member_lists::MemberLists;
-use crate::routing::retry_budget::RetryBudget;
 use crate::routing::router::Router;
 use crate::routing::slow_nodes::SlowNodes;
 use crate::routing::window::{Lane, Window};
@@ -50,10 +51,6 @@ pub(crate) struct ClientState {
     pub(crate) shared_lock_warnings: SharedLockWarnings,
     /// Has a permit for each further watch of a semaphore or a shared lock.
     pub(crate) slot_watches: Semaphore,
-    /// The call that has this one permit is the *scout*: after a timeout, its retries do not wait for the window. Its
-    /// backoff finds the next node, or the timeout that a slow cluster needs. Calls that take turns would be too slow
-    /// at that.
-    pub(crate) scout: Semaphore,
     pub(crate) log: Log,
     /// `None` without a listener.
     pub(crate) events: Option<Arc<EventQueue>>,
@@ -74,10 +71,9 @@ pub(crate) struct ClusterView {
     pub(crate) foreign: BTreeSet<Address>,
     pub(crate) member_lists: MemberLists,
     pub(crate) slow_nodes: SlowNodes,
-    pub(crate) retry_budget: RetryBudget,
     pub(crate) window: Window,
-    /// When and why an attempt has last failed to reach the leader. The window misses those that wait in a queue.
-    pub(crate) unanswered: Option<(BootInstant, Cause)>,
+    pub(crate) unaccepted: Unaccepted,
+    pub(crate) last_failure: LastFailure,
 }
 
 /// Makes all tasks of a client share their reads.
@@ -105,13 +101,11 @@ impl ClientState {
         events: Option<Arc<EventQueue>>,
     ) -> Self {
         let window = Window::new(options.connections);
-        let slow_nodes = SlowNodes::new(options.attempt_timeout);
         Self {
             cleanup: Cleanup::new(options.timeout),
             slot_callers: SlotCallers::default(),
             shared_lock_warnings: SharedLockWarnings::default(),
             slot_watches: Semaphore::new(SLOT_WATCHES_MAX),
-            scout: Semaphore::new(1),
             log: Log::default(),
             options,
             clock,
@@ -132,10 +126,10 @@ impl ClientState {
                 conflict_seen_at: None,
                 foreign: BTreeSet::new(),
                 member_lists: MemberLists::default(),
-                slow_nodes,
-                retry_budget: RetryBudget::new(),
+                slow_nodes: SlowNodes::default(),
                 window,
-                unanswered: None,
+                unaccepted: Unaccepted::default(),
+                last_failure: LastFailure::default(),
             }),
         }
     }

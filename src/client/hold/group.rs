@@ -168,6 +168,10 @@ impl HoldAll {
                 0 => self.hold(&self.client, resource),
                 _ => self.hold(&self.client.continuing(), resource),
             };
+            if index == 0 {
+                hold.wait = self.wait;
+                hold.begin_if_scheduled();
+            }
             let acquire = async {
                 if index == 1 && self.may_try_together(start) {
                     granted = self.try_together(&holder, start).await?;
@@ -175,10 +179,9 @@ impl HoldAll {
                 if let Some(lock) = granted.pop_front() {
                     return Ok(lock);
                 }
-                hold.wait = match index {
-                    0 => self.wait,
-                    _ => self.remaining(start),
-                };
+                if index > 0 {
+                    hold.wait = self.remaining(start);
+                }
                 hold.acquire(&holder).await
             };
             let acquire = unless_in_outage(&self.client, start.plus(self.wait), acquire);

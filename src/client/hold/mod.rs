@@ -162,6 +162,9 @@ impl Hold {
     /// It also applies if the lock is dropped or lost. It raises the [TTL](Self::ttl) to this time, so it survives a crash.
     /// A release does not wait for it. If the work fails, call [`mark_failed`](HeldLock::mark_failed), so that a scheduler's
     /// retry finds the lock free.
+    ///
+    /// Without a [wait](Self::wait), the hold passes other holds of a busy client. It fails if it still cannot send its
+    /// request within this time, or within its timeout if that is longer: the job may have run elsewhere by then.
     pub fn at_least(mut self, minimum: Ttl) -> Self {
         self.minimum.at_least = Some(minimum);
         self
@@ -259,6 +262,13 @@ impl Hold {
                 Err(_) => {}
             }
             tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// A hold with a minimum and no wait is a scheduled job. Call this when the hold is awaited.
+    fn begin_if_scheduled(&mut self) {
+        if let Some(minimum) = self.minimum.at_least.filter(|_| self.wait.is_zero()) {
+            self.client.begin_scheduled_job(minimum.as_duration());
         }
     }
 
@@ -397,8 +407,9 @@ impl IntoFuture for Hold {
     /// Acquires the resource and retries through elections and node failures until the client's timeout.
     /// Dropping the future is safe: nothing is renewed, and a grant whose answer did not arrive is released or
     /// expires.
-    fn into_future(self) -> Self::IntoFuture {
+    fn into_future(mut self) -> Self::IntoFuture {
         Box::pin(async move {
+            self.begin_if_scheduled();
             let holder = self.prepare()?;
             let pending = self.begin();
             let deadline = self.client.now().plus(self.wait);

@@ -1,7 +1,5 @@
 //! Tells an outage from a busy lock at the end of a wait.
 
-use std::pin::pin;
-
 use fencepost_core::grant::LeftHow;
 
 use super::{HeldLock, HoldError};
@@ -17,35 +15,28 @@ pub(super) async fn unless_in_outage(
     deadline: BootInstant,
     acquisition: impl Future<Output = Result<HeldLock, HoldError>>,
 ) -> Result<HeldLock, HoldError> {
-    let mut acquisition = pin!(acquisition);
-    if deadline <= client.now() {
-        return acquisition.await;
-    }
-    let early = tokio::select! {
-        biased;
-        result = &mut acquisition => Some(result),
-        () = client.state.clock.sleep_until(deadline) => None,
-    };
-    let outage = client.state.view().window.outage().cloned();
-    let result = match early {
-        Some(result) => result,
-        None => acquisition.await,
-    };
-    // A request in a queue notices a silent node only a moment later.
-    let unanswered = client.state.view().unanswered.clone();
-    let later = unanswered.filter(|(failed_at, _)| *failed_at >= deadline);
-    let outage = outage.or(later.map(|(_, cause)| cause));
-    match result {
-        Err(
-            HoldError::HeldByOther { .. }
+    let has_wait = client.now() < deadline;
+    let result = acquisition.await;
+    let is_busy = matches!(
+        result,
+        Err(HoldError::HeldByOther { .. }
             | HoldError::LeftQueue {
                 how: LeftHow::WaitedOut,
                 ..
-            },
-        ) if outage.is_some() => {
-            let error = Error::new("acquire", ErrorKind::Unavailable);
-            Err(error.with_cause(outage, client.leader()).into())
-        }
-        result => result,
+            })
+    );
+    if !has_wait || !is_busy {
+        return result;
     }
+    let outage = client
+        .state
+        .view()
+        .last_failure
+        .outage_since(deadline)
+        .cloned();
+    if outage.is_none() {
+        return result;
+    }
+    let error = Error::new("acquire", ErrorKind::Unavailable);
+    Err(error.with_cause(outage, client.leader()).into())
 }

@@ -177,9 +177,10 @@ impl IntoFuture for HoldSlot {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Dropping the future is safe: the client leaves the queue, and releases what it has acquired.
-    fn into_future(self) -> Self::IntoFuture {
+    fn into_future(mut self) -> Self::IntoFuture {
         Box::pin(async move {
             self.validate()?;
+            self.hold.begin_if_scheduled();
             let search = SlotSearch::new(self.clone(), self.hold.prepare()?);
             let pending = self.hold.begin();
             let result = unless_in_outage(search.client(), search.deadline, search.run()).await;

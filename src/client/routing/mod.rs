@@ -4,14 +4,14 @@
 //! another cluster, and [`member_lists`] detects endpoints that no longer lead to a member.
 //!
 //! The other modules keep the client from overloading a cluster. [`window`] limits the attempts in progress, and
-//! [`retry_budget`] is a token bucket that prevents retry storms. [`slow_nodes`] tells a slow node from a dead one, by
-//! its [`progress`] and its [`queueing_delay`].
+//! [`acceptance`] says how long a waiter counts as one. [`slow_nodes`] tells a slow node from a dead one, by its
+//! [`progress`]. [`last_failure`] knows whether the cluster is down.
 
+pub(crate) mod acceptance;
 pub(crate) mod known_cluster;
+pub(crate) mod last_failure;
 pub(crate) mod member_lists;
 pub(crate) mod progress;
-pub(crate) mod queueing_delay;
-pub(crate) mod retry_budget;
 pub(crate) mod router;
 pub(crate) mod slow_nodes;
 pub(crate) mod window;

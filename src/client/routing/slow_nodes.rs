@@ -5,33 +5,27 @@
 //! leader. Pings, probes and `Status` prove nothing, because a node that is cut off answers them too.
 //!
 //! *Urgent* calls keep or return what the client has: renewals, releases, withdrawals, and the retries of a waiter. They try
-//! the next node after any timeout. All other calls are *new work*. That stays at a slow node, and pays for its retries
-//! from the [budget](crate::routing::retry_budget).
-//!
-//! The client has two estimates for each node: its [progress](super::progress), and its
-//! [queueing delay](super::queueing_delay).
+//! the next node after any timeout. All other calls are *new work*. That stays at a slow node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::progress::{Completion, Progress, SLOW_FACTOR};
-use super::queueing_delay::QueueingDelay;
+use super::progress::Progress;
 use super::router::{REMEMBERED_MAX, UNREACHABLE_FOR};
 use crate::base::address::Address;
 use crate::base::clock::BootInstant;
 
-/// A slow node extends an attempt to at most this multiple of the usual timeout.
-const TIMEOUT_FACTOR_MAX: u32 = 5;
+/// The longest time that an attempt gets because its node is slow.
+pub(crate) const SLOW_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 /// The same for the silence during an urgent attempt. Others wait for the lock, also if the node is dead.
-const URGENT_FACTOR_MAX: u32 = 2;
+const URGENT_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// How long the duration of one call determines the timeout of the next.
 const LATENCY_REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
+#[derive(Default)]
 pub(crate) struct SlowNodes {
-    /// The usual timeout of an attempt.
-    attempt_timeout: Duration,
     /// When the latest call without a wait completed at any node, and how long it took. Slow commits make every node
     /// slow.
     latency: Option<(BootInstant, Duration)>,
@@ -45,33 +39,13 @@ pub(crate) struct SlowNodes {
 #[derive(Default)]
 pub(crate) struct Node {
     pub(crate) progress: Progress,
-    pub(crate) delay: QueueingDelay,
+    /// Set while a background task calls `Status`. It is no flag, because the runtime of that task may end.
+    pub(crate) asking_until: Option<BootInstant>,
+    /// The client does not ask about its waiters before this time.
+    pub(crate) next_acceptance_check: Option<BootInstant>,
 }
 
 impl SlowNodes {
-    pub(crate) fn new(attempt_timeout: Duration) -> Self {
-        Self {
-            attempt_timeout,
-            latency: None,
-            nodes: BTreeMap::new(),
-            unknown: Node::default(),
-            late_renewal: None,
-        }
-    }
-
-    /// The longest time that an attempt gets because its node is slow.
-    pub(crate) fn timeout_max(&self) -> Duration {
-        self.attempt_timeout.saturating_mul(TIMEOUT_FACTOR_MAX)
-    }
-
-    /// The longest silence that a slow node gets during an attempt.
-    pub(crate) fn silence_max(&self, is_urgent: bool) -> Duration {
-        match is_urgent {
-            true => self.attempt_timeout.saturating_mul(URGENT_FACTOR_MAX),
-            false => self.timeout_max(),
-        }
-    }
-
     pub(crate) fn node(&self, address: &Address) -> &Node {
         self.nodes.get(address).unwrap_or(&self.unknown)
     }
@@ -83,41 +57,20 @@ impl SlowNodes {
         self.nodes.entry(address.clone()).or_default()
     }
 
-    pub(crate) fn record_completion(
-        &mut self,
-        address: &Address,
-        call: Completion,
-        now: BootInstant,
-    ) {
-        if !call.has_waited {
-            self.latency = Some((now, now.since(call.sent)));
-        }
-        let silence_max = self.timeout_max();
-        let node = self.node_mut(address);
-        node.progress.record(call, silence_max, now);
-        node.delay.record_call(call.sent, now);
+    pub(crate) fn record_latency(&mut self, took: Duration, now: BootInstant) {
+        self.latency = Some((now, took));
     }
 
-    /// The least timeout of an attempt at `address`, by the latest call and the node's queueing delay.
-    pub(crate) fn timeout_min(
-        &self,
-        address: &Address,
-        is_urgent: bool,
-        now: BootInstant,
-    ) -> Duration {
+    /// The least timeout of an attempt, by the latency of the latest call.
+    pub(crate) fn timeout_min(&self, is_urgent: bool, now: BootInstant) -> Duration {
         let latency = self
             .latency
             .filter(|(at, _)| now.since(*at) < LATENCY_REMEMBERED_FOR);
-        let took = latency.map_or(Duration::ZERO, |(_, took)| took);
-        let timeout = (took * 3 / 2).max(self.queueing_allowance(address, now));
-        timeout.min(self.silence_max(is_urgent))
-    }
-
-    /// The time to allow for the queue of a congested node, and otherwise zero.
-    pub(crate) fn queueing_allowance(&self, address: &Address, now: BootInstant) -> Duration {
-        let sample = self.node(address).delay.sample(now);
-        let congested = sample.filter(|sample| sample.is_congested);
-        congested.map_or(Duration::ZERO, |sample| sample.delay * SLOW_FACTOR)
+        let timeout = latency.map_or(Duration::ZERO, |(_, took)| took.saturating_mul(2));
+        timeout.min(match is_urgent {
+            true => URGENT_TIMEOUT_MAX,
+            false => SLOW_TIMEOUT_MAX,
+        })
     }
 
     /// Returns whether the timeout of an attempt that was `sent` to `address` is excused.
@@ -127,7 +80,7 @@ impl SlowNodes {
         sent: BootInstant,
         now: BootInstant,
     ) -> bool {
-        self.node(address).progress.is_alive(sent, now)
+        self.node(address).progress.is_completing_since(sent, now)
     }
 
     pub(crate) fn is_completing(&self, address: &Address, now: BootInstant) -> bool {
@@ -169,48 +122,25 @@ mod tests {
 
     fn setup() -> (SlowNodes, Address, Address) {
         (
-            SlowNodes::new(SECOND),
+            SlowNodes::default(),
             "a:1".parse().unwrap(),
             "b:1".parse().unwrap(),
         )
     }
 
     fn complete(nodes: &mut SlowNodes, address: &Address, now: BootInstant) {
-        let call = Completion {
-            sent: now,
-            is_urgent: false,
-            has_waited: false,
-            node_id: 1,
-        };
-        nodes.record_completion(address, call, now);
+        nodes.node_mut(address).progress.record(now, 1, now);
     }
 
     #[test]
-    fn the_timeout_follows_the_queueing_delay_at_each_node_for_a_while() {
-        let (mut nodes, node, other) = setup();
-        complete(&mut nodes, &node, at(0));
-        for (sent, timeout) in [(0, SECOND * 5), (1_500, SECOND * 2)] {
-            let delay = &mut nodes.node_mut(&node).delay;
-            delay.record_status(at(sent), at(2_000));
-            assert_eq!(nodes.timeout_min(&node, false, at(5_999)), timeout);
-            assert_eq!(nodes.timeout_min(&node, true, at(5_999)), SECOND * 2);
+    fn a_slow_commit_lengthens_the_timeout_for_a_while() {
+        for (took, new_work, urgent) in [(1, 2, 2), (2, 4, 2), (3, 5, 2)] {
+            let mut nodes = SlowNodes::default();
+            nodes.record_latency(took * SECOND, at(0));
+            assert_eq!(nodes.timeout_min(false, at(9_999)), new_work * SECOND);
+            assert_eq!(nodes.timeout_min(true, at(9_999)), urgent * SECOND);
+            assert_eq!(nodes.timeout_min(false, at(10_000)), Duration::ZERO);
         }
-        assert_eq!(nodes.timeout_min(&node, false, at(6_000)), Duration::ZERO);
-        assert_eq!(nodes.timeout_min(&other, false, at(2_000)), Duration::ZERO);
-    }
-
-    #[test]
-    fn a_slow_commit_lengthens_the_timeout_at_all_nodes_for_a_while() {
-        let (mut nodes, node, other) = setup();
-        let call = Completion {
-            sent: at(0),
-            is_urgent: false,
-            has_waited: false,
-            node_id: 1,
-        };
-        nodes.record_completion(&node, call, at(2_000));
-        assert_eq!(nodes.timeout_min(&other, false, at(11_999)), SECOND * 3);
-        assert_eq!(nodes.timeout_min(&other, false, at(12_000)), Duration::ZERO);
     }
 
     #[test]

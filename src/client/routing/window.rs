@@ -5,9 +5,8 @@
 //! the cause has gone. The window keeps the backlog in the client instead, where it costs the cluster nothing and
 //! delays no renewal.
 //!
-//! It follows TCP (RFC 5681). Each prompt completion adds one, so the window doubles in a round trip. Each late one
-//! takes half away, so it halves. A timeout collapses it. Unlike in TCP, it starts at its maximum, so a burst on a
-//! healthy cluster needs no slow start.
+//! It is *open* until a node fails or reports congestion, so that it costs a healthy cluster no round trip. Then it can
+//! double or halve in one round trip, as in TCP (RFC 5681), and it opens again once no call waits for it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,62 +14,44 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::base::clock::BootInstant;
-use crate::base::error::Cause;
 
 /// The most attempts of new work, and of cleanup, for each connection: as many as a stream carries.
-const WORK_MAX: u32 = 512;
-const CLEANUP_MAX: u32 = 256;
+const WORK_LIMIT: u32 = 512;
+const CLEANUP_LIMIT: u32 = 256;
 
 const SIZE_MIN: f64 = 4.0;
+const OPEN: f64 = f64::INFINITY;
 
-/// A window that has not shrunk for this long returns to its maximum. A quiet client would otherwise never grow it
-/// again.
-const CONGESTION_REMEMBERED_FOR: Duration = Duration::from_secs(10);
+/// How much longer than the fastest one a call may take at a congested node.
+const QUEUEING_DELAY_MAX: Duration = Duration::from_millis(500);
+
+/// How long a client without calls keeps a small window.
+const FAILURE_MEMORY: Duration = Duration::from_secs(10);
+
+/// A window with queued attempts admits one at least this often.
+pub(crate) const PERSIST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The priority of an attempt, from the lowest to the highest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// The first call of an operation, or a poll.
     New,
-    /// Retries and further calls of new work, so that work that has begun also ends.
+    /// Scheduled jobs, and the retries and further calls of new work, so that work that has begun also ends.
     Begun,
     /// Takes room from new work, but never waits behind it.
     Cleanup,
-    /// Takes room too, but never waits, because a position in a queue or a failover is at stake.
+    /// Takes room too, but never waits, because a position in a queue is at stake.
     Immediate,
 }
 
 /// The lanes in which attempts can wait, in the order in which they are admitted.
 const QUEUED_LANES: [Lane; 3] = [Lane::Cleanup, Lane::Begun, Lane::New];
 
-/// What the end of an attempt says about the cluster.
-#[derive(Debug, Clone)]
-pub(crate) enum Signal {
-    /// Nothing.
-    Neutral,
-    /// It has completed without a long queue. The window grows.
-    Prompt,
-    /// It has completed, but more attempts might lengthen a queue.
-    Delayed,
-    /// It has completed after a long queue. The window shrinks.
-    Late,
-    /// A node has refused it because of its load. The window shrinks.
-    Overloaded(Cause),
-    /// The node is unavailable.
-    Failure(Cause),
-    /// The node has gone silent. The window collapses.
-    Timeout(Cause),
-}
-
-/// The room for one attempt. Return it with [`Window::leave`].
+/// The right to one attempt. It ends with [`Window::complete`] or [`Window::free`].
 #[derive(Debug)]
-pub(crate) struct Admission {
-    lane: Lane,
+pub(crate) struct Permit {
+    pub(super) lane: Lane,
     generation: u64,
-    /// An earlier attempt has failed, and none has completed since.
-    pub(crate) is_in_outage: bool,
-    /// No other attempt had room at that time.
-    pub(crate) is_alone: bool,
 }
 
 /// Identifies an attempt in the queue. The next one to be admitted from a lane has its lowest position.
@@ -79,108 +60,83 @@ pub(crate) type Position = (Lane, u64);
 /// Invariant: a lane with queued attempts has no room. So a new attempt cannot pass one of its lane, or of a higher
 /// one.
 pub(crate) struct Window {
-    work_max: u32,
-    cleanup_max: u32,
-    /// From [`SIZE_MIN`] to the sum of both maximums. More attempts than this may be in progress after it has shrunk.
+    connections: u32,
+    /// At least [`SIZE_MIN`]. More permits than this may be in use after it has shrunk.
     size: f64,
-    /// The admissions of this generation that have not left. `work` has those of the two lower lanes.
+    /// The duration of the fastest attempt that was completed without congestion.
+    fastest: Option<Duration>,
+    /// The permits of this generation that are in use. `work` has those of the two lower lanes.
     work: u32,
     cleanup: u32,
     immediate: u32,
-    /// The number of collapses. Attempts from before the last one count as lost, and change none of the numbers above.
+    /// The number of collapses. Attempts from before the last one count as lost, and take no room.
     generation: u64,
-    queue: BTreeMap<Position, oneshot::Sender<Admission>>,
+    queue: BTreeMap<Position, oneshot::Sender<Permit>>,
     /// The number of attempts that have ever been queued.
     arrivals: u64,
-    /// Why the latest attempt failed, unless one has completed since.
-    last_failure: Option<Cause>,
-    /// A node has been unavailable or silent since the last completion. Implies a `last_failure`.
-    is_in_outage: bool,
     completed_at: BootInstant,
     /// When a lane that can wait has last admitted an attempt.
     admitted_at: BootInstant,
-    shrunk_at: BootInstant,
 }
 
 impl Window {
     pub(crate) fn new(connections: usize) -> Self {
-        let connections = u32::try_from(connections).expect("a client has at most 64 connections");
-        let (work_max, cleanup_max) = (WORK_MAX * connections, CLEANUP_MAX * connections);
         let never = BootInstant::from_boot(Duration::ZERO);
         Self {
-            work_max,
-            cleanup_max,
-            size: f64::from(work_max + cleanup_max),
+            connections: u32::try_from(connections).expect("a client has at most 64 connections"),
+            size: OPEN,
+            fastest: None,
             work: 0,
             cleanup: 0,
             immediate: 0,
             generation: 0,
             queue: BTreeMap::new(),
             arrivals: 0,
-            last_failure: None,
-            is_in_outage: false,
             completed_at: never,
             admitted_at: never,
-            shrunk_at: never,
         }
     }
 
-    fn in_progress(&self) -> u32 {
+    pub(crate) fn in_use(&self) -> u32 {
         self.work + self.cleanup + self.immediate
-    }
-
-    fn size_max(&self) -> f64 {
-        f64::from(self.work_max + self.cleanup_max)
     }
 
     pub(crate) fn has_queue(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    /// Returns whether the client has more calls than the smallest window admits.
-    pub(crate) fn is_in_use(&self) -> bool {
-        f64::from(self.in_progress()) > SIZE_MIN || self.has_queue()
-    }
-
-    pub(crate) fn last_failure(&self) -> Option<&Cause> {
-        self.last_failure.as_ref()
-    }
-
-    /// The latest failure, if a node has been unavailable or silent since the last completion.
-    pub(crate) fn outage(&self) -> Option<&Cause> {
-        self.last_failure().filter(|_| self.is_in_outage)
-    }
-
-    /// When an admitted attempt has last completed.
+    /// When an attempt with a permit has last completed.
     pub(crate) fn completed_at(&self) -> BootInstant {
         self.completed_at
     }
 
+    /// Returns whether the client has been without calls for so long that it should forget a failure.
+    pub(crate) fn is_stale(&self, now: BootInstant) -> bool {
+        now.since(self.admitted_at) >= FAILURE_MEMORY
+    }
+
     /// Admits an attempt if its lane has room.
-    pub(crate) fn try_enter(&mut self, lane: Lane, now: BootInstant) -> Option<Admission> {
-        if !self.has_queue() && now.since(self.shrunk_at) >= CONGESTION_REMEMBERED_FOR {
-            self.size = self.size_max();
-        }
+    pub(crate) fn try_enter(&mut self, lane: Lane, now: BootInstant) -> Option<Permit> {
         self.has_room(lane).then(|| self.admit(lane, now))
     }
 
-    /// Restores the largest size, for the last releases of a program.
+    /// Leaves only the limits of the lanes.
     pub(crate) fn open(&mut self, now: BootInstant) {
-        self.size = self.size_max();
-        self.fill(now);
+        self.size = OPEN;
+        self.admit_queued(now);
     }
 
-    /// Queues an attempt. Keep the receiver until it has the admission, or until [`cancel`](Self::cancel) has returned.
+    /// Queues an attempt. Keep the receiver until it has the permit, or until [`cancel`](Self::cancel) has returned.
     pub(crate) fn enqueue(
         &mut self,
         lane: Lane,
         now: BootInstant,
-    ) -> (Position, oneshot::Receiver<Admission>) {
+    ) -> (Position, oneshot::Receiver<Permit>) {
         let (sender, receiver) = oneshot::channel();
         self.arrivals += 1;
         let position = (lane, self.arrivals);
         self.queue.insert(position, sender);
-        self.fill(now);
+        self.admit_queued(now);
         (position, receiver)
     }
 
@@ -189,66 +145,77 @@ impl Window {
         self.queue.remove(&position);
     }
 
-    /// Admits one attempt of each lane if none was admitted for `interval`, like the persist timer of TCP. Otherwise, a
+    /// Admits one attempt of each lane if none was admitted for a while, like the persist timer of TCP. Otherwise, a
     /// few long attempts at a dead node would hide that the cluster is back.
-    pub(crate) fn persist(&mut self, interval: Duration, now: BootInstant) {
-        if now.since(self.admitted_at) >= interval {
+    pub(crate) fn persist(&mut self, now: BootInstant) {
+        if now.since(self.admitted_at) >= PERSIST_INTERVAL {
             for lane in QUEUED_LANES {
                 self.admit_first(lane, now);
             }
         }
     }
 
-    /// Frees the room of an attempt, adjusts the window, and admits the attempts that now fit.
-    pub(crate) fn leave(&mut self, admission: Admission, signal: Signal, now: BootInstant) {
-        if admission.generation == self.generation {
-            let in_progress = self.in_progress();
-            *self.count_of(admission.lane) -= 1;
-            self.adjust(admission.lane, &signal, in_progress, now);
+    /// Ends an attempt that the node has completed, or accepted, after the time `took`.
+    pub(crate) fn complete(
+        &mut self,
+        permit: Permit,
+        took: Duration,
+        is_congested: bool,
+        now: BootInstant,
+    ) {
+        self.completed_at = now;
+        if !is_congested {
+            self.fastest = Some(self.fastest.map_or(took, |fastest| fastest.min(took)));
         }
-        match signal {
-            Signal::Neutral => {}
-            Signal::Prompt | Signal::Delayed | Signal::Late => {
-                (self.last_failure, self.is_in_outage) = (None, false);
-                self.completed_at = now;
-            }
-            Signal::Overloaded(cause) => self.last_failure = Some(cause),
-            Signal::Failure(cause) | Signal::Timeout(cause) => {
-                (self.last_failure, self.is_in_outage) = (Some(cause), true);
+        if permit.generation == self.generation {
+            let is_late = took > self.fastest.unwrap_or_default() + QUEUEING_DELAY_MAX;
+            match is_congested {
+                true if is_late => self.shrink(),
+                // It has passed the node's queue of new work.
+                true if permit.lane >= Lane::Cleanup => {}
+                _ if self.has_queue() => self.size += 1.0,
+                _ => self.size = OPEN,
             }
         }
-        self.fill(now);
+        self.free(permit, now);
     }
 
-    fn adjust(&mut self, lane: Lane, signal: &Signal, in_progress: u32, now: BootInstant) {
-        match signal {
-            // Urgent calls pass the node's queue, so they say nothing about the new work in it.
-            Signal::Prompt if lane < Lane::Cleanup || self.work == 0 => {
-                self.size = (self.size + 1.0).min(self.size_max());
-            }
-            Signal::Late | Signal::Overloaded(_) => {
-                // Only the part of the window that is in use has caused the queue.
-                self.size = (self.size.min(f64::from(2 * in_progress)) - 0.5).max(SIZE_MIN);
-                self.shrunk_at = now;
-            }
-            Signal::Timeout(_) => {
-                if self.size > SIZE_MIN {
-                    // At a dead node, the other attempts in progress would delay the failover.
-                    (self.work, self.cleanup, self.immediate) = (0, 0, 0);
-                    self.generation += 1;
-                }
-                (self.size, self.shrunk_at) = (SIZE_MIN, now);
-            }
-            _ => {}
+    /// Shrinks the window after a failure, or collapses it if the node was silent. The attempt keeps its permit.
+    pub(crate) fn fail(&mut self, permit: &Permit, was_silent: bool, now: BootInstant) {
+        if permit.generation != self.generation {
+            return;
         }
+        if was_silent && self.size > SIZE_MIN {
+            // At a dead node, the other attempts in progress would delay the failover.
+            (self.size, self.work, self.cleanup, self.immediate) = (SIZE_MIN, 0, 0, 0);
+            self.generation += 1;
+            self.admit_queued(now);
+        } else {
+            self.shrink();
+        }
+    }
+
+    /// Frees the room of an attempt, and admits the attempts that then fit.
+    pub(crate) fn free(&mut self, permit: Permit, now: BootInstant) {
+        if permit.generation == self.generation {
+            *self.count_of(permit.lane) -= 1;
+            self.admit_queued(now);
+        }
+    }
+
+    /// Starts from the part of the window that is in use, because only that has caused the queue.
+    fn shrink(&mut self) {
+        self.size = (self.size.min(f64::from(2 * self.in_use())) - 0.5).max(SIZE_MIN);
     }
 
     fn has_room(&self, lane: Lane) -> bool {
-        let fits = |in_progress: u32| f64::from(in_progress + 1) <= self.size;
+        let fits = |in_use: u32| f64::from(in_use + 1) <= self.size;
         match lane {
             Lane::Immediate => true,
-            Lane::Cleanup => self.cleanup < self.cleanup_max && fits(self.cleanup),
-            Lane::Begun | Lane::New => self.work < self.work_max && fits(self.in_progress()),
+            Lane::Cleanup => self.cleanup < CLEANUP_LIMIT * self.connections && fits(self.cleanup),
+            Lane::Begun | Lane::New => {
+                self.work < WORK_LIMIT * self.connections && fits(self.in_use())
+            }
         }
     }
 
@@ -260,23 +227,18 @@ impl Window {
         }
     }
 
-    fn admit(&mut self, lane: Lane, now: BootInstant) -> Admission {
-        let is_alone = self.in_progress() == 0 && !self.has_queue();
+    fn admit(&mut self, lane: Lane, now: BootInstant) -> Permit {
         *self.count_of(lane) += 1;
         if lane != Lane::Immediate {
             self.admitted_at = now;
         }
-        Admission {
-            lane,
-            generation: self.generation,
-            is_in_outage: self.is_in_outage,
-            is_alone,
-        }
+        let generation = self.generation;
+        Permit { lane, generation }
     }
 
-    fn fill(&mut self, now: BootInstant) {
+    fn admit_queued(&mut self, now: BootInstant) {
         for lane in QUEUED_LANES {
-            while self.has_room(lane) && self.admit_first(lane, now) {}
+            while self.has_queue() && self.has_room(lane) && self.admit_first(lane, now) {}
         }
     }
 
@@ -301,38 +263,29 @@ mod tests {
     const NOW: BootInstant = BootInstant::from_boot(Duration::from_secs(50));
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn timeout() -> Signal {
-        let address = "a:1".parse().unwrap();
-        Signal::Timeout(Cause::NoAnswer {
-            address,
-            waited: SECOND,
-        })
-    }
-
-    fn take_all(window: &mut Window, lane: Lane) -> Vec<Admission> {
+    fn take_all(window: &mut Window, lane: Lane) -> Vec<Permit> {
         std::iter::from_fn(|| window.try_enter(lane, NOW)).collect()
     }
 
     fn collapsed() -> Window {
         let mut window = Window::new(1);
-        let admission = window.try_enter(Lane::New, NOW).unwrap();
-        window.leave(admission, timeout(), NOW);
+        let permit = window.try_enter(Lane::New, NOW).unwrap();
+        window.fail(&permit, true, NOW);
         window
     }
 
-    /// Fills the window, and ends each of these attempts with `signal` while further ones wait. Returns their number.
-    fn round_trip(window: &mut Window, signal: &Signal) -> usize {
-        let admissions = take_all(window, Lane::New);
-        let count = admissions.len();
-        let mut next = Vec::new();
-        for admission in admissions {
-            window.leave(admission, signal.clone(), NOW);
-            next.extend(take_all(window, Lane::New));
-        }
-        for admission in next {
-            window.leave(admission, Signal::Neutral, NOW);
-        }
-        count
+    /// Completes the attempts of a large batch. Returns their number in each of four round trips.
+    fn round_trips(window: &mut Window, took: Duration, is_congested: bool) -> [usize; 4] {
+        let mut batch = [(); 500].map(|()| window.enqueue(Lane::New, NOW).1);
+        [(); 4].map(|()| {
+            let admitted = batch.iter_mut().filter_map(|it| it.try_recv().ok());
+            let permits: Vec<_> = admitted.collect();
+            let count = permits.len();
+            for permit in permits {
+                window.complete(permit, took, is_congested, NOW);
+            }
+            count
+        })
     }
 
     #[test]
@@ -343,25 +296,44 @@ mod tests {
     }
 
     #[test]
-    fn the_window_doubles_or_halves_in_a_round_trip() {
+    fn the_window_halves_only_if_calls_are_late_at_a_congested_node() {
+        for (case, fastest, took, is_congested, sizes) in [
+            ("a long queue", 0, 1, true, [16, 8, 4, 4]),
+            ("very slow disks", 0, 3, false, [16, 32, 64, 128]),
+            ("a long link", 1, 1, true, [16, 32, 64, 128]),
+        ] {
+            let mut window = Window::new(1);
+            (window.size, window.fastest) = (16.0, Some(fastest * SECOND));
+            let counted = round_trips(&mut window, took * SECOND, is_congested);
+            assert_eq!(counted, sizes, "{case}");
+        }
+    }
+
+    #[test]
+    fn one_stall_does_not_slow_a_distant_clients_next_burst() {
         let mut window = collapsed();
-        let mut sizes = |signal| [(); 4].map(|()| round_trip(&mut window, &signal));
-        assert_eq!(sizes(Signal::Prompt), [4, 8, 16, 32]);
-        assert_eq!(sizes(Signal::Delayed), [64; 4]);
-        assert_eq!(sizes(Signal::Late), [64, 32, 16, 8]);
-        assert_eq!(sizes(Signal::Late), [4; 4]);
+        let retry = window.try_enter(Lane::Begun, NOW).unwrap();
+        window.complete(retry, SECOND / 5, false, NOW);
+        assert_eq!(take_all(&mut window, Lane::New).len(), 512);
+    }
+
+    #[test]
+    fn a_release_at_a_congested_node_does_not_grow_the_window() {
+        let mut window = collapsed();
+        let release = window.try_enter(Lane::Cleanup, NOW).unwrap();
+        window.complete(release, Duration::ZERO, true, NOW);
+        assert_eq!(take_all(&mut window, Lane::New).len(), 4);
     }
 
     #[test]
     fn attempts_from_before_a_collapse_neither_take_room_nor_adjust_the_window() {
         let mut window = Window::new(1);
         let mut lost = take_all(&mut window, Lane::New);
-        window.leave(lost.pop().unwrap(), timeout(), NOW);
+        window.fail(&lost[0], true, NOW);
         assert_eq!(take_all(&mut window, Lane::New).len(), 4);
-        for (admission, signal) in lost.into_iter().zip([timeout(), Signal::Prompt]) {
-            window.leave(admission, signal, NOW);
-            assert!(window.try_enter(Lane::New, NOW).is_none());
-        }
+        window.fail(&lost[1], true, NOW);
+        window.complete(lost.pop().unwrap(), SECOND, false, NOW);
+        assert!(window.try_enter(Lane::New, NOW).is_none());
     }
 
     #[test]
@@ -370,8 +342,8 @@ mod tests {
         let work = take_all(&mut window, Lane::New);
         assert!((0..1_000).all(|_| window.try_enter(Lane::Immediate, NOW).is_some()));
         assert_eq!(take_all(&mut window, Lane::Cleanup).len(), 4);
-        for admission in work {
-            window.leave(admission, Signal::Prompt, NOW);
+        for permit in work {
+            window.free(permit, NOW);
         }
         assert!(window.try_enter(Lane::Begun, NOW).is_none());
     }
@@ -384,7 +356,7 @@ mod tests {
         let mut queued = lanes.map(|lane| window.enqueue(lane, NOW));
         window.cancel(queued[0].0);
         for expected in [3, 1, 2] {
-            window.leave(running.pop().unwrap(), Signal::Neutral, NOW);
+            window.free(running.pop().unwrap(), NOW);
             let admitted = queued.iter_mut().position(|(_, it)| it.try_recv().is_ok());
             assert_eq!(admitted, Some(expected));
         }
@@ -392,12 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_forgets_a_collapse_after_a_while_and_before_the_last_releases() {
-        let mut window = collapsed();
-        take_all(&mut window, Lane::New);
-        assert!(window.try_enter(Lane::New, NOW.plus(9 * SECOND)).is_none());
-        assert!(window.try_enter(Lane::New, NOW.plus(10 * SECOND)).is_some());
-
+    fn an_opened_window_admits_the_queued_attempts() {
         let mut window = collapsed();
         let _queued = [(); 100].map(|()| window.enqueue(Lane::Cleanup, NOW));
         assert!(window.has_queue());
@@ -413,7 +380,7 @@ mod tests {
         for (ms, left) in [(999, 3), (1_000, 2), (1_999, 2), (2_000, 1)] {
             let now = NOW.plus(Duration::from_millis(ms));
             window.try_enter(Lane::Immediate, now).unwrap();
-            window.persist(SECOND, now);
+            window.persist(now);
             assert_eq!(window.queue.len(), left, "after {ms} ms");
         }
     }

@@ -62,11 +62,6 @@ pub(crate) trait Method {
     ) -> impl Future<Output = Result<Self::Response, OperationError>> + Send;
 
     fn header(response: &Self::Response) -> Option<&v1::ResponseHeader>;
-
-    /// Returns whether a request that could wait in a queue has certainly not done so.
-    fn is_immediate(_: &Self::Response) -> bool {
-        false
-    }
 }
 
 /// Returns the result of `call`, or `None` if `expiry` returns first.
@@ -80,7 +75,7 @@ async fn until<T>(expiry: Expiry<'_>, call: impl Future<Output = T>) -> Option<T
 
 /// Methods that a [`Connection`](crate::transport::pipeline::Connection) can send on its stream.
 macro_rules! operations {
-    ($($name:ident = $variant:ident($request:ident) -> $response:ident, $policy:ident, $call:ident, urgent = $urgent:literal, $class:expr $(, $is_immediate:path)?;)*) => {$(
+    ($($name:ident = $variant:ident($request:ident) -> $response:ident, $policy:ident, $call:ident, urgent = $urgent:literal, $class:expr;)*) => {$(
         pub(crate) struct $name;
 
         impl Method for $name {
@@ -108,21 +103,13 @@ macro_rules! operations {
             fn header(response: &Self::Response) -> Option<&v1::ResponseHeader> {
                 response.header.as_ref()
             }
-
-            $(fn is_immediate(response: &Self::Response) -> bool {
-                $is_immediate(response)
-            })?
         }
     )*};
 }
 
-fn is_immediate_grant(response: &v1::AcquireResponse) -> bool {
-    matches!(&response.outcome, Some(v1::acquire_response::Outcome::Granted(grant)) if !grant.after_wait)
-}
-
 operations! {
     Acquire = Acquire(AcquireRequest) -> AcquireResponse, Idempotent, acquire, urgent = false,
-        |request| if request.wait_ms == 0 { OperationClass::Request } else { OperationClass::Wait }, is_immediate_grant;
+        |request| if request.wait_ms == 0 { OperationClass::Request } else { OperationClass::Wait };
     Renew = Renew(RenewRequest) -> RenewResponse, Idempotent, renew, urgent = true, |_| OperationClass::Renewal;
     Release = Release(ReleaseRequest) -> ReleaseResponse, Idempotent, release, urgent = true, |_| OperationClass::Maintenance;
     Withdraw = Withdraw(WithdrawRequest) -> WithdrawResponse, Idempotent, withdraw, urgent = true, |_| OperationClass::Maintenance;

@@ -148,8 +148,9 @@ async fn acquire_slot(
 ///
 /// A request whose outcome is unknown may have left a grant, which would make the next `hold` fail or skip its
 /// command. In this case, retries as the same holder, which takes over such a grant, until its lease would have ended.
+/// A scheduled job stops at its minimum hold, because it may have run elsewhere by then.
 async fn acquire_as(holder: &Holder, args: &Args, client: &Client) -> Result<Locks, HoldError> {
-    let ttl = args.lease();
+    let (ttl, start) = (args.lease(), client.now());
     let attempt = async |wait| match args.resources.as_slice() {
         [resource] => {
             let hold = client.hold(resource).take_over(holder).ttl(ttl);
@@ -164,7 +165,16 @@ async fn acquire_as(holder: &Holder, args: &Args, client: &Client) -> Result<Loc
         Err(HoldError::Failed(error)) if error.can_have_had_effect() && error.may_retry() => error,
         result => return result,
     };
-    let limit = ttl.as_duration();
+    let limit = match args
+        .at_least
+        .filter(|_| args.wait.unwrap_or_default().is_zero())
+    {
+        Some(minimum) => start.plus(minimum.as_duration()).since(client.now()),
+        None => ttl.as_duration(),
+    };
+    if limit.is_zero() {
+        return Err(unknown.into());
+    }
     print_notice(&format!(
         "the resource may have been granted; trying again for up to {} ({unknown})",
         duration::human(limit)

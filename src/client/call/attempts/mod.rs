@@ -8,14 +8,12 @@
 //! | [`timeouts`] | How long may the call and its next attempt take? |
 //! | [`round`] | Which nodes are left to try, and must the call back off first? |
 //! | [`priority`] | Is the next attempt urgent, and which lane of the congestion window does it use? |
-//! | [`retry_cost`] | Does the next attempt need the retry budget? |
 //! | [`causes`] | Which failure does the error report? |
 //! | [`outage_warning`] | Should a waiting call log that the cluster is down? |
 
 mod causes;
 mod outage_warning;
 mod priority;
-mod retry_cost;
 mod round;
 mod timeouts;
 
@@ -24,7 +22,6 @@ use std::time::Duration;
 use self::causes::Causes;
 use self::outage_warning::OutageWarning;
 use self::priority::Priority;
-use self::retry_cost::RetryCost;
 use self::round::{NodeStatus, Round};
 use self::timeouts::Timeouts;
 use crate::base::address::Address;
@@ -63,7 +60,6 @@ pub(crate) struct Attempts {
     timeouts: Timeouts,
     pub(crate) round: Round,
     priority: Priority,
-    retry_cost: RetryCost,
     causes: Causes,
     outage_warning: OutageWarning,
 }
@@ -84,7 +80,6 @@ impl Attempts {
             timeouts: Timeouts::new(now, timeout),
             round: Round::default(),
             priority: Priority::default(),
-            retry_cost: RetryCost::default(),
             causes: Causes::default(),
             outage_warning: OutageWarning::new(now),
         }
@@ -99,6 +94,12 @@ impl Attempts {
     /// Gives the first attempt at most this time.
     pub(crate) fn with_patience(mut self, patience: Duration) -> Self {
         self.timeouts.set_patience(patience);
+        self
+    }
+
+    /// Lets no attempt start after `latest`, however long the call waits in the client.
+    pub(crate) fn with_latest(mut self, latest: Option<BootInstant>) -> Self {
+        self.timeouts.latest = latest;
         self
     }
 
@@ -140,6 +141,19 @@ impl Attempts {
         self.timeouts.remaining(now)
     }
 
+    pub(crate) fn is_too_late(&self, now: BootInstant) -> bool {
+        self.timeouts.latest.is_some_and(|latest| now >= latest)
+    }
+
+    /// How long the next attempt may wait for its start.
+    pub(crate) fn time_to_start(&self, now: BootInstant) -> Duration {
+        let until_latest = self
+            .timeouts
+            .latest
+            .map_or(Duration::MAX, |at| at.since(now));
+        self.remaining(now).min(until_latest)
+    }
+
     /// Moves the deadline, because the call has waited in the client while other calls completed.
     pub(crate) fn postpone(&mut self, by: Duration) {
         self.timeouts.postpone(by);
@@ -173,21 +187,6 @@ impl Attempts {
             .next(self.retry_policy, minimum, attempt_timeout, now)
     }
 
-    /// Returns whether the next attempt must take a retry from the budget first.
-    pub(crate) fn needs_budget(&self) -> bool {
-        self.retry_cost.is_due() && self.is_new_work()
-    }
-
-    /// The next attempt has its retry, or may do without.
-    pub(crate) fn record_payment(&mut self) {
-        self.retry_cost.record_payment();
-    }
-
-    /// How long a call that has found the budget empty pauses, up to `delay`. `None` if it makes its last attempt now.
-    pub(crate) fn budget_pause(&mut self, delay: Duration, now: BootInstant) -> Option<Duration> {
-        self.retry_cost.pause(delay, self.timeouts.remaining(now))
-    }
-
     /// Records when an attempt with this `timeout` was `sent`, and that it has failed `now`. Only the retry loop needs
     /// this, before [`record_failure`](Self::record_failure).
     pub(crate) fn record_timing(
@@ -206,8 +205,6 @@ impl Attempts {
         let is_overload = matches!(error.next, NextStep::BackOff(_));
         self.priority.record_failure(is_overload, now);
         self.outage_warning.record_failure(&error.cause, sent, now);
-        self.retry_cost
-            .record_failure(error, self.timeouts.has_wait(), now);
     }
 
     /// Records a failed attempt. Returns the kind of error if the failure ends the call.

@@ -19,7 +19,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// All three times begin at the start of the call, and only move forward.
 #[derive(Debug)]
 pub(super) struct OutageWarning {
-    /// When the last round ended, or the call last found the retry budget empty.
+    /// When the last round ended, or the call last found its lane in the window blocked by a failure.
     last_round: BootInstant,
     /// The call has not been seen in a queue since then.
     failing_since: BootInstant,

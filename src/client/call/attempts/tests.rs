@@ -2,7 +2,6 @@
 
 use super::causes::REFUSAL_TIME_MAX;
 use super::outage_warning::ROUND_TIME_MAX;
-use super::retry_cost::FREE_FAILURES_FOR;
 use super::timeouts::ATTEMPT_TIME_MIN;
 use super::*;
 use fencepost_proto::failure::Reason;
@@ -182,29 +181,6 @@ fn a_waiter_that_is_recalled_again_and_again_does_not_warn() {
 }
 
 #[test]
-fn a_failover_costs_no_budget_and_an_outage_only_that_of_calls_without_a_wait() {
-    for (wait, is_outage_free) in [(Duration::ZERO, false), (ROUND_TIME_MAX, true)] {
-        let mut attempts = attempts(RetryPolicy::Idempotent).with_wait(wait);
-        let mut is_free = |next, after| {
-            let error = attempt_error(false, next);
-            attempts.record_timing(&error, Duration::MAX, START, START.plus(after));
-            !attempts.retry_cost.is_due()
-        };
-        assert!(is_free(NextStep::TryNextNode, Duration::ZERO));
-        assert!(!is_free(NextStep::BackOff(None), Duration::ZERO));
-        assert!(is_free(NextStep::TryNextNode, FREE_FAILURES_FOR / 2));
-        assert_eq!(
-            is_free(NextStep::TryNextNode, FREE_FAILURES_FOR),
-            is_outage_free
-        );
-        assert!(
-            is_free(NextStep::Excused, FREE_FAILURES_FOR),
-            "it was never sent"
-        );
-    }
-}
-
-#[test]
 fn a_request_that_may_be_in_a_queue_is_urgent() {
     for (wait, is_new_work) in [(Duration::ZERO, true), (ROUND_TIME_MAX, false)] {
         let mut attempts = attempts(RetryPolicy::Idempotent)
@@ -238,17 +214,6 @@ fn a_waiter_passes_the_window_until_refusals_have_cost_its_position() {
         attempts.record_failure(address(), error);
         assert_eq!(attempts.lane(), Some(lane), "after {second} s");
     }
-}
-
-#[test]
-fn a_call_makes_one_attempt_without_the_budget_a_second_before_its_deadline() {
-    let (mut attempts, ms) = (attempts(RetryPolicy::Idempotent), Duration::from_millis);
-    let pauses = [0, 8_900, 9_000, 9_000, 9_900]
-        .map(|at| attempts.budget_pause(ms(300), START.plus(ms(at))));
-    assert_eq!(
-        pauses,
-        [Some(300), Some(100), None, Some(300), Some(100)].map(|it| it.map(ms))
-    );
 }
 
 #[test]

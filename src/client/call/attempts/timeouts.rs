@@ -21,6 +21,8 @@ pub(super) struct Timeouts {
     wait_deadline: Option<BootInstant>,
     /// No attempt lasts beyond it.
     deadline: BootInstant,
+    /// No attempt of a scheduled job starts after it. It never moves.
+    pub(super) latest: Option<BootInstant>,
     /// The timeout of the call, plus its wait. It is fixed before the first attempt.
     total: Duration,
     /// Limits the timeout before it is doubled. Only calls that retry at the usual pace use it.
@@ -35,6 +37,7 @@ impl Timeouts {
             started: now,
             wait_deadline: None,
             deadline: now.plus(timeout),
+            latest: None,
             total: timeout,
             patience: Duration::MAX,
             unanswered: 0,

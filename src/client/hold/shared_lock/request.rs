@@ -36,11 +36,12 @@ pub(super) struct SideRequest {
 }
 
 impl SideRequest {
-    pub(super) fn new(hold: Hold, side: Side) -> Result<Self, Error> {
+    pub(super) fn new(mut hold: Hold, side: Side) -> Result<Self, Error> {
         if hold.wait > Duration::from_millis(WAIT_MS_MAX) {
             let limit = format!("it must be at most {WAIT_MS_MAX}");
             return Err(Error::invalid("hold", "wait_ms", limit));
         }
+        hold.begin_if_scheduled();
         let holder = hold.prepare()?;
         let names = SharedLockNames::new(&hold.resource)?;
         warnings::warn_of_mistakes(&hold);

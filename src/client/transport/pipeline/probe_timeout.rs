@@ -1,4 +1,4 @@
-//! The time for the response to a probe. A [congested](crate::routing::queueing_delay) leader gets longer. Otherwise,
+//! The time for the response to a probe. A congested leader gets longer. Otherwise,
 //! all of its waiters would repeat their requests at other nodes, which would only forward them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
