@@ -60,7 +60,10 @@ final class Calls {
   private final Failover failover;
   private final TokenReread tokenReread;
   private final Context.CancellableContext untilClosing = Context.ROOT.withCancellation();
-  private final CountDownLatch closing = new CountDownLatch(1);
+
+  /** Each pause has its own latch: a timeout at a shared one walks the list of all its waiters. */
+  private final Set<CountDownLatch> pauses = ConcurrentHashMap.newKeySet();
+
   private final RateLimit failureWarnings = new RateLimit(WARNING_INTERVAL_MS);
   private final AtomicBoolean reloading = new AtomicBoolean();
   private final Runnable reloader = this::reloadCredentials;
@@ -121,7 +124,7 @@ final class Calls {
             throw failure;
           }
           boolean isReported = call.candidate != null && failure.isOutage();
-          if (!isReported && call.warning.hasPassed() && failureWarnings.allows()) {
+          if (!isReported && keepsFailing(call) && failureWarnings.allows()) {
             warnings.add("a call keeps failing; retrying: " + failure.getMessage());
           }
         }
@@ -130,6 +133,12 @@ final class Calls {
       e.setEffect(call.canHaveHadEffect);
       throw e;
     }
+  }
+
+  /** A large first batch can stall its own process, which says nothing about the cluster. */
+  private boolean keepsFailing(Call<?, ?> call) {
+    long stalledMs = cluster.id().isEmpty() ? stalls.totalMs() : 0;
+    return call.warning.hasPassed() && call.warning.elapsedMs() >= WARN_AFTER_MS + stalledMs;
   }
 
   private void pause(Call<?, ?> call, long ms) throws InterruptedException {
@@ -387,7 +396,7 @@ final class Calls {
   /** Ends all present and future calls, except cleanup and regular renewals. */
   void beginClosing() {
     untilClosing.cancel(null);
-    closing.countDown();
+    pauses.forEach(CountDownLatch::countDown);
     window.beginClosing();
     router.tick(); // Attempts on a stream would otherwise end only at the next tick.
   }
@@ -399,8 +408,14 @@ final class Calls {
 
   /** Sleeps, unless the client closes. */
   void pause(long ms) throws InterruptedException {
-    if (closing.await(ms, MILLISECONDS)) {
-      throw new ClientClosedException();
+    var closing = new CountDownLatch(1);
+    pauses.add(closing);
+    try {
+      if (untilClosing.isCancelled() || closing.await(ms, MILLISECONDS)) {
+        throw new ClientClosedException();
+      }
+    } finally {
+      pauses.remove(closing);
     }
   }
 

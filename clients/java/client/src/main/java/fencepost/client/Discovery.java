@@ -13,6 +13,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -34,6 +35,9 @@ final class Discovery {
 
   private static final long SAMPLE_MS = 50;
 
+  /** How often a caller that does not watch the survey looks up. */
+  private static final long FOLLOW_MS = 1_000;
+
   /** The status of a member of any cluster, or a failure. */
   private record Reply(Node node, StatusResponse status, CallFailedException failure) {}
 
@@ -48,7 +52,7 @@ final class Discovery {
   private final AtomicInteger sending = new AtomicInteger();
 
   /** Few callers watch a survey. A large first batch would leave it no time otherwise. */
-  private final Semaphore watchers = new Semaphore(Window.NEAR_LIMIT, true);
+  private final Semaphore watchers = new Semaphore(Window.NEAR_LIMIT);
 
   /** When a watcher has last found the client loading classes. */
   private volatile long loadingNanos = System.nanoTime();
@@ -71,33 +75,33 @@ final class Discovery {
    */
   void verify(Context context, long timeoutMs, Call<?, ?> call) throws InterruptedException {
     CompletableFuture<Void> shared = start(timeoutMs);
-    awaitTurn(call);
+    boolean isWatcher = watchers.tryAcquire() || follow(context, shared, call);
     try {
       watch(context, shared.copy(), call);
     } finally {
-      watchers.release();
+      watchers.release(isWatcher ? 1 : 0);
     }
   }
 
-  /** Becomes a watcher, and excludes the loading that the other watchers see until then. */
-  private void awaitTurn(Call<?, ?> call) throws InterruptedException {
+  /**
+   * Waits until the survey or the call ends, and excludes the loading that the watchers see.
+   * Returns true if the caller has become a watcher first.
+   */
+  private boolean follow(Context context, CompletableFuture<Void> shared, Call<?, ?> call)
+      throws InterruptedException {
+    var ended = new CountDownLatch(1);
+    shared.whenComplete((done, error) -> ended.countDown());
     long countedNanos = System.nanoTime();
-    while (true) {
-      boolean hasTurn = watchers.tryAcquire(call.deadline.remainingMs(), MILLISECONDS);
+    do {
+      ended.await(Math.min(call.deadline.remainingMs(), FOLLOW_MS), MILLISECONDS);
       long loadedNanos = Math.max(loadingNanos - countedNanos, 0);
       call.excludeLoading(NANOSECONDS.toMillis(loadedNanos));
       countedNanos += loadedNanos;
-      if (hasTurn) {
-        return;
+      if (shared.isDone() || context.isCancelled() || call.deadline.hasPassed()) {
+        return false;
       }
-      if (call.deadline.hasPassed()) {
-        throw noAnswer();
-      }
-    }
-  }
-
-  private static CallFailedException noAnswer() {
-    return new CallFailedException(Status.DEADLINE_EXCEEDED, "no endpoint has answered");
+    } while (!watchers.tryAcquire());
+    return true;
   }
 
   private void watch(Context context, CompletableFuture<Void> result, Call<?, ?> call)
@@ -109,7 +113,7 @@ final class Discovery {
       awaitStart(result, call);
       result.get(call.deadline.remainingMs(), MILLISECONDS);
     } catch (TimeoutException e) {
-      throw noAnswer();
+      throw new CallFailedException(Status.DEADLINE_EXCEEDED, "no endpoint has answered");
     } catch (ExecutionException e) {
       throw e.getCause() instanceof FencepostException cause ? cause : incomplete(e.getCause());
     } finally {
