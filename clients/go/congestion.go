@@ -119,8 +119,8 @@ func (conn *connection) ask(onAnswer func(*pb.StatusResponse)) {
 }
 
 // askWhetherSlow takes back the effects of a timeout if the node turns out to work.
-func (c *Client) askWhetherSlow(n *node, sentAt time.Duration) {
-	r := c.router
+func (a *attempts) askWhetherSlow(n *node) {
+	r, sentAt, waits, window := a.client.router, a.sentAt, a.options.waits, a.client.window
 	timedOutAt := r.now()
 	n.currentConnection().ask(func(state *pb.StatusResponse) {
 		switch {
@@ -128,8 +128,10 @@ func (c *Client) askWhetherSlow(n *node, sentAt time.Duration) {
 		case state.Header.GetCongested() || r.now()-timedOutAt >= urgentTimeout:
 			n.failedAt.Store(nil) // Calls through its followers would make a busy leader slower.
 		default: // It has CPU time to spare, so commits are slow, and need a large window.
-			r.latency.note(timedOutAt-sentAt, r.now())
-			c.window.open()
+			if !waits {
+				r.latency.note(timedOutAt-sentAt, r.now())
+			}
+			window.open()
 		}
 	})
 }
