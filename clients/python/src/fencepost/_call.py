@@ -284,7 +284,7 @@ class Calls:
                 if node and (error.is_recall or error.is_excused or error.is_overloaded):
                     pause = self._router.plan_retry(node, error, backoff, sent, is_urgent)
                 else:
-                    self._record_failure(node, error, may_retry, sent)
+                    self._record_failure(node, error, may_retry, None if flow.has_wait else sent)
                     nodes = self._router.round_of(backoff)
                     pause = backoff.record([node] if node else nodes, error, nodes)
                 if not may_retry or pause >= budget.remaining():
@@ -298,7 +298,7 @@ class Calls:
                     raise self._failure(error, budget) from None
 
     def _record_failure(
-        self, node: Node | None, error: AttemptError, may_retry: bool, sent: float
+        self, node: Node | None, error: AttemptError, may_retry: bool, sent: float | None
     ) -> None:
         """Moves other calls away from a node that may be dead, and looks for new nodes."""
         self._members.ask()
@@ -309,8 +309,11 @@ class Calls:
             if error.timed_out:
                 self._ask_whether_slow(node, sent)
 
-    def _ask_whether_slow(self, node: Node, sent: float) -> None:
-        """Takes back the effects of a timeout if the node turns out to work."""
+    def _ask_whether_slow(self, node: Node, sent: float | None) -> None:
+        """Takes back the effects of a timeout if the node turns out to work.
+
+        `sent` is None for a waiter, whose duration says nothing about the commits.
+        """
         timed_out_at = _clock.monotonic()
 
         def on_answer(status: StatusResponse) -> None:
@@ -322,7 +325,8 @@ class Calls:
             else:
                 # It has CPU time to spare, so commits are slow, and need a large window. But its
                 # calls may also hang, so it does not get them back.
-                self._latency.record(timed_out_at - sent, now)
+                if sent is not None:
+                    self._latency.record(timed_out_at - sent, now)
                 self.window.open()
 
         node.connection().ask(on_answer)

@@ -32,7 +32,7 @@ class Flow:
         # Renewals, claims and cleanup follow an Acquire of this client.
         self.follows_acquire = lane is None or lane >= Lane.CLEANUP
         self.latest = math.inf if self.follows_acquire else budget.latest
-        self._has_wait = has_wait
+        self.has_wait = has_wait
         self._window = window
         self._latency = latency
         self._lane = lane
@@ -89,14 +89,14 @@ class Flow:
 
     def record_cancellation(self, connection: Connection, sent: float) -> None:
         """The node still has the request. Callers with short deadlines must have a limit too."""
-        if not self._has_wait:
+        if not self.has_wait:
             self.leave_when_accepted(connection, sent)
         self._permit = None
 
     def record_completion(self, connection: Connection, sent: float, is_congested: bool) -> None:
         now = _clock.monotonic()
         connection.progress.record_completion(sent, now)
-        if not self._has_wait:
+        if not self.has_wait:
             self._latency.record(now - sent, now)
         if self._permit:
             self._permit.complete(now - sent, is_congested)
@@ -107,7 +107,7 @@ class Flow:
         if self._permit and (error.is_overloaded or (error.is_outage() and not error.is_outdated)):
             self._permit.fail(now - began, error)
         self.close()
-        if self._has_wait:
+        if self.has_wait:
             is_refusal = error.is_from_node and error.code is Code.RESOURCE_EXHAUSTED
             # A watch is urgent, and has no effect. It reconnects like a waiter.
             if not is_refusal and (self._budget.can_have_had_effect or self._is_urgent):
@@ -119,4 +119,4 @@ class Flow:
             self._permit = None
 
     def _may_have_position(self) -> bool:
-        return self._has_wait and _clock.monotonic() < self._position_until
+        return self.has_wait and _clock.monotonic() < self._position_until
