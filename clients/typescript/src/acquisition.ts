@@ -9,7 +9,7 @@ import { Grant, type GrantKey } from "./lease.js";
 import { randomId } from "./random.js";
 import { isRetryable, RequestEndedError, StatusError } from "./status.js";
 import { checkIssuer, refusalOf, type Ticket } from "./ticket.js";
-import type { Lane, Transport } from "./transport.js";
+import type { CallParameters, Lane, Transport } from "./transport.js";
 import { DAY_MS } from "./validate.js";
 
 /** A grant from the queue lasts 2 s until its first renewal, which must be enough to try several nodes. */
@@ -26,6 +26,7 @@ export interface LockRequest {
   timeoutMs: number;
   /** Returns the lane of the hold's next call. */
   nextLane: () => Lane;
+  latest?: CallParameters["latest"];
   /** Learns that the request continues after an outage. */
   afterOutage?: (error: Error) => void;
   /** Learns of each attempt that has failed and may be retried. */
@@ -43,6 +44,7 @@ export class Acquisition {
   #waitEnd: number;
   readonly #timeoutMs: number;
   readonly #nextLane: LockRequest["nextLane"];
+  readonly #latest: LockRequest["latest"];
   readonly #afterOutage: LockRequest["afterOutage"];
   readonly #onFailure: LockRequest["onFailure"];
   /** The requests that may be queued or granted. */
@@ -53,12 +55,13 @@ export class Acquisition {
 
   constructor(
     private readonly transport: Transport,
-    { resource, holder, ttlMs, waitMs, timeoutMs, nextLane, afterOutage, onFailure }: LockRequest,
+    { resource, holder, ttlMs, waitMs, timeoutMs, nextLane, latest, afterOutage, onFailure }: LockRequest,
   ) {
     this.#names = { resource, holder };
     this.#ttlMs = ttlMs;
     this.#timeoutMs = timeoutMs;
     this.#nextLane = nextLane;
+    this.#latest = latest;
     this.#afterOutage = afterOutage;
     this.#onFailure = onFailure;
     this.lifeMs = ttlMs + Math.min(waitMs, DAY_MS);
@@ -144,6 +147,7 @@ export class Acquisition {
       waitMs,
       timeoutMs: this.#timeoutMs,
       lane: this.#nextLane(),
+      latest: this.#latest,
       isCandidate: this.#waitEnd === Infinity,
       onPostponed: (ms: number) => (this.#waitEnd += ms),
       afterOutage: this.#afterOutage,

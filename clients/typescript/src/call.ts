@@ -1,8 +1,9 @@
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { status } from "@grpc/grpc-js";
 
+import { Asker } from "./asker.js";
+import type { Attempt, CallContext } from "./attempt.js";
 import { abortable, nowMs, within } from "./clock.js";
-import { CongestionControl } from "./congestion.js";
 import { KnownCluster } from "./discovery.js";
 import { CallFailedError } from "./errors.js";
 import type { EventQueue } from "./events.js";
@@ -12,14 +13,13 @@ import { Members } from "./members.js";
 import type { Node } from "./node.js";
 import { Pacer } from "./pacer.js";
 import { isCompletion, Latency } from "./progress.js";
-import { Retries, staysAtNode, type Attempt, type RetryContext } from "./retries.js";
-import { RetryBudget } from "./retry-budget.js";
+import { Retries, staysAtNode } from "./retries.js";
 import { Router } from "./router.js";
 import type { Settings } from "./settings.js";
 import { isOutage, isOverloaded, isRecall, isRetryable, isTimeout, StatusError } from "./status.js";
 import type { CallParameters, Lane, Method, Transport } from "./transport.js";
 import { warn } from "./warning.js";
-import type { Permit } from "./window.js";
+import { CongestionWindow, type Permit } from "./window.js";
 
 export const ATTEMPT_MS = 1000;
 const PROBE_MS = 500;
@@ -38,9 +38,11 @@ export class Calls implements Transport {
   readonly #router: Router;
   #members?: Members;
   readonly #singleCalls: boolean;
-  readonly #congestion = new CongestionControl();
+  readonly #window = new CongestionWindow();
+  readonly #firstCalls = new Pacer();
+  readonly #admittedCalls = new Pacer();
   readonly #reconnectingWaiters = new Pacer();
-  readonly #retryContext: RetryContext;
+  readonly #context: CallContext;
   #verifying?: Promise<true>;
   #lastFailure?: StatusError;
   #warnedAt = -Infinity;
@@ -57,8 +59,7 @@ export class Calls implements Transport {
     this.timeoutMs = settings.timeoutMs;
     this.#singleCalls = settings.singleCalls;
     this.#router = new Router(settings, (node, response) => this.#onStatus(node, response));
-    const { window } = this.#congestion;
-    this.#retryContext = { router: this.#router, budget: new RetryBudget(), window, latency: new Latency() };
+    this.#context = { router: this.#router, window: this.#window, latency: new Latency(), asker: new Asker() };
     this.cluster = new KnownCluster(this.#router, settings.clusterId, () => {
       this.#members?.reset();
       onClusterReplaced();
@@ -71,11 +72,11 @@ export class Calls implements Transport {
   }
 
   get hasQueue(): boolean {
-    return this.#congestion.window.hasQueue;
+    return this.#window.hasQueue;
   }
 
   openWindow(): void {
-    this.#congestion.window.open();
+    this.#window.open();
   }
 
   async call<I extends DescMessage, O extends DescMessage>(
@@ -84,29 +85,36 @@ export class Calls implements Transport {
     parameters: CallParameters<MessageShape<O>> = {},
   ): Promise<MessageShape<O>> {
     const { signal, timeoutMs = this.timeoutMs, attemptMs = ATTEMPT_MS, waitMs = 0, lane = "new" } = parameters;
-    const { isBackground, isHint } = parameters;
+    const { isBackground, isHint, latest } = parameters;
+    if (!this.cluster.id) await this.#awaitStart(parameters);
     const isRenewal = method.name === Issuer.method.renew.name;
-    const call = { method: method.name, begun: nowMs(), timeoutMs, waitMs, isRenewal, isBackground, lane };
-    const retries = new Retries(this.#retryContext, call);
-    const { window, sampler } = this.#congestion;
+    const call = { method: method.name, begun: nowMs(), timeoutMs, waitMs, signal, isRenewal, isBackground, lane };
+    const retries = new Retries(this.#context, call);
+    const { asker, latency } = this.#context;
     let outage: StatusError | undefined;
-    if (!isBackground) sampler.ref();
+    if (!isBackground) asker.ref();
     try {
-      for (;;) {
+      while (!isPast(latest)) {
         signal?.throwIfAborted();
-        let attempt = retries.startAttempt(attemptMs);
+        let attempt: Attempt | undefined;
         let permit: Permit | undefined;
         try {
-          if (this.cluster.needsVerification(method.name)) await this.#awaitVerification(retries, signal);
           const { lane } = retries;
           if (lane !== "bypass") {
-            permit = window.tryEnter(lane) ?? (await this.#awaitPermit(retries, lane, parameters));
+            permit = this.#window.tryEnter(lane) ?? (await this.#awaitPermit(retries, lane, parameters));
             if (!permit) break;
-            // The client may have met another cluster meanwhile.
-            if (this.cluster.needsVerification(method.name)) await this.#awaitVerification(retries, signal);
+          }
+          // This follows the window, because the failures of a whole batch would block the event loop.
+          if (this.cluster.needsVerification(method.name)) {
+            attempt = retries.startAttempt(attemptMs);
+            await this.#awaitVerification(retries, signal);
           }
           if (waitMs > 0 && lane === "immediate") await this.#reconnectingWaiters.wait();
           signal?.throwIfAborted();
+          if (isPast(latest)) {
+            permit?.free();
+            break;
+          }
           const node = retries.chooseNode();
           if (this.cluster.mustSkip(node, method.name)) {
             attempt = retries.startAttempt(attemptMs, node);
@@ -115,21 +123,40 @@ export class Calls implements Transport {
           if (outage) parameters.afterOutage?.(outage);
           // If this throws, nothing was sent.
           const message = request();
+          const nodeChanges = this.#nodeChanges;
           attempt = retries.startAttempt(attemptMs, node, permit);
-          return await this.#send(node, method, message, attempt, retries, parameters);
+          const response = await this.#send(node, method, message, attempt, retries, parameters);
+          this.#accept(node, response, nodeChanges);
+          if (waitMs === 0 && isCompletion(method, response)) latency.note(nowMs() - attempt.started);
+          return response;
         } catch (error) {
-          if (permit && !attempt.connection) window.leave(permit, "none");
+          attempt ??= retries.startAttempt(attemptMs);
+          if (signal?.aborted && !attempt.connection) permit?.free();
+          else if (!attempt.connection) permit?.fail(nowMs() - attempt.started, error);
           if (isHint) throw error;
           outage = this.#outageIn(retries, attempt, error);
           if (outage) parameters.onOutage?.(outage);
           await this.#afterFailure(retries, attempt, error, parameters);
         }
       }
-      throw retries.timeoutError(window.failure ?? retries.lastError ?? this.#lastFailure ?? silence());
+      throw this.#unsentError(retries, latest?.() ?? Infinity);
     } finally {
-      retries.end();
-      if (!isBackground) sampler.unref();
+      if (!isBackground) asker.unref();
     }
+  }
+
+  /** Starting a large batch can block the event loop for longer than the timeout, before any node could be asked. */
+  async #awaitStart({ onPostponed }: Pick<CallParameters, "onPostponed">): Promise<void> {
+    const calledAt = nowMs();
+    await this.#firstCalls.wait();
+    onPostponed?.(nowMs() - calledAt);
+  }
+
+  /** Returns the error of a call whose time has ended before its next attempt could begin. */
+  #unsentError(retries: Retries, latest: number): CallFailedError {
+    const failure = this.#window.failure ?? retries.lastError ?? this.#lastFailure;
+    const hadProgress = this.answeredAt > retries.call.begun || retries.call.begun >= latest;
+    return !failure && hadProgress && nowMs() >= latest ? tooLate() : retries.timeoutError(failure ?? silence());
   }
 
   /** Only the wait ends with the call. In a shorter survey, a slow cluster would seem replaced. */
@@ -141,26 +168,29 @@ export class Calls implements Transport {
 
   /** Waits in the window's queue. Returns nothing if the time of the call ends first. */
   async #awaitPermit(retries: Retries, lane: Lane, parameters: CallParameters): Promise<Permit | undefined> {
-    const { signal, isBackground, isCandidate, onFailure } = parameters;
-    const { window } = this.#congestion;
+    const { signal, isBackground, isCandidate, onFailure, latest } = parameters;
+    const { answeredAt } = this;
     const onPostponed = (ms: number) => {
       retries.postpone(ms);
       parameters.onPostponed?.(ms);
     };
     for (;;) {
       const timeoutMs = Math.min(retries.remainingMs(), isCandidate ? CANDIDATE_QUEUE_MS : Infinity);
-      const permit = await window.enter(lane, timeoutMs, { signal, isBackground, onPostponed });
-      if (retries.remainingMs() <= 0) {
+      const permit = await this.#window.enter(lane, timeoutMs, { signal, isBackground, onPostponed, latest });
+      // A distant client can admit 1,024 calls at once, which would time out before the event loop has sent them.
+      if (permit && lane !== "cleanup") await this.#admittedCalls.wait();
+      if (retries.remainingMs() <= 0 || isPast(latest)) {
         // An attempt without any time would only need cleanup.
-        if (permit) window.leave(permit, "none");
+        permit?.free();
         return undefined;
       }
+      if (this.answeredAt !== answeredAt) retries.followOthers();
       if (permit) return permit;
-      if (isCandidate) onFailure?.(this.#explain(window.failure ?? silence()));
+      if (isCandidate) onFailure?.(this.#explain(this.#window.failure ?? silence()));
     }
   }
 
-  async #send<I extends DescMessage, O extends DescMessage>(
+  #send<I extends DescMessage, O extends DescMessage>(
     node: Node,
     method: Method<I, O>,
     message: MessageInitShape<I>,
@@ -170,11 +200,11 @@ export class Calls implements Transport {
   ): Promise<MessageShape<O>> {
     const nodeChanges = this.#nodeChanges;
     const remainingMs = retries.remainingMs();
-    const response = await node.attempt(method, message, {
+    return node.attempt(method, message, {
       timeoutMs: Math.min(attempt.timeoutMs, remainingMs),
       limitMs: Math.min(attempt.limitMs, remainingMs),
       probeMs: waitMs > 0 ? PROBE_MS * retries.timeoutFactor : undefined,
-      observer: this.#congestion.observe(attempt, waitMs > 0, signal),
+      observer: attempt,
       signal,
       isBackground,
       isNewWork: retries.isNewWork,
@@ -182,9 +212,6 @@ export class Calls implements Transport {
       mayStream: !this.#singleCalls && !isRetry && !retries.lastError,
       onMessage: onMessage && ((message) => onMessage(this.#accept(node, message, nodeChanges))),
     });
-    this.#accept(node, response, nodeChanges);
-    if (isCompletion(method, response)) retries.onCompletion(attempt);
-    return response;
   }
 
   /** Returns the error of an attempt if it shows that the cluster has not answered. */
@@ -214,7 +241,7 @@ export class Calls implements Transport {
     const isExcused = retries.isExcused(attempt, error);
     if (node && !isExcused && !staysAtNode(error)) this.#recordFailure(node, method, error);
     if (retries.decide(attempt, error, isExcused) === "now") return;
-    if (isExcused && isRecall(error)) return retries.pause(attempt, error, signal);
+    if (isExcused && isRecall(error)) return retries.pause(attempt, error);
 
     this.#lastFailure = error;
     const mayHaveMoved = !isExcused && !isOverloaded(error);
@@ -222,7 +249,7 @@ export class Calls implements Transport {
     onFailure?.(this.#explain(error));
     if (retries.waitsInOutage()) this.warn(error, onMessage && "a change of holder");
     const elapsedMs = nowMs() - begun;
-    await retries.pause(attempt, error, signal);
+    await retries.pause(attempt, error);
     if (mayHaveMoved && isBackground && elapsedMs > ATTEMPT_MS) this.#members?.afterBackgroundPause();
   }
 
@@ -295,6 +322,17 @@ export class Calls implements Transport {
     this.#warnedAt = nowMs();
     warn(`still waiting for ${awaited}, but the cluster is unavailable: ${this.#router.explain(error)}`);
   }
+}
+
+function isPast(latest: CallParameters["latest"]): boolean {
+  return latest !== undefined && nowMs() >= latest();
+}
+
+function tooLate(): StatusError {
+  const message =
+    "the request has waited behind other calls of this client for longer than its minimum hold, " +
+    "so it could repeat a job that has finished elsewhere; start fewer holds at once";
+  return new StatusError(message, status.UNAVAILABLE);
 }
 
 function silence(): StatusError {

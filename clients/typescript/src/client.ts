@@ -475,9 +475,9 @@ export class Client {
 
   #holdOne(resource: string, waitMs: number, options: ElectOptions): Promise<StartedHold<Lease>> {
     validName("resource", resource);
-    return this.#hold(resource, options, async (hold, signal) =>
-      hold.toLease(await hold.acquire(resource, waitMs, signal)),
-    );
+    const acquire = async (hold: Hold, signal: AbortSignal) =>
+      hold.toLease(await hold.acquire(resource, waitMs, signal));
+    return this.#hold(resource, options, acquire, waitMs === Infinity);
   }
 
   #resume(text: string, options: ResumeOptions): Promise<StartedHold<Lease>> {
@@ -532,8 +532,10 @@ export class Client {
     resources: string | string[],
     options: HoldOptions,
     acquire: (hold: Hold, signal: AbortSignal) => Promise<H>,
+    isElection = false,
   ): Promise<StartedHold<H>> {
     const times = timesOf(options);
+    times.isElection = isElection;
     const { signal, owner } = options;
     checkSignal(signal);
     const hold = new Hold(this.#session, times, owner === undefined ? undefined : validOwner(owner));

@@ -8,7 +8,6 @@ import { MessageChannel } from "node:worker_threads";
 
 /** A timer that is so late shows a blocked event loop. The response may have arrived, so it gets this time again. */
 const STALL_MS = 50;
-const STALL_CHECK_MS = 20;
 /** Timers stop during a suspend, so those of a lease read the clock at least this often. */
 export const CLOCK_CHECK_MS = 100;
 
@@ -52,24 +51,6 @@ export function afterReading(ms: number, action: () => void): () => void {
   const due = nowMs() + ms;
   let cancel = after(ms, () => (nowMs() - due > STALL_MS ? (cancel = after(STALL_MS, action)) : action()));
   return () => cancel();
-}
-
-/** Adds up the time in which the event loop is blocked. Returns the function that ends this, and returns the sum. */
-export function measureStalls(): () => number {
-  let stalledMs = 0;
-  let due = Infinity;
-  let cancel = () => {};
-  const count = () => (stalledMs += nowMs() - due > STALL_MS ? nowMs() - due + STALL_CHECK_MS : 0);
-  const check = () => {
-    count();
-    due = nowMs() + STALL_CHECK_MS;
-    cancel = after(STALL_CHECK_MS, check, true);
-  };
-  check();
-  return () => {
-    cancel();
-    return count();
-  };
 }
 
 /** The idle timeout of a socket that never connects is a timer that no library replaces. A port keeps Node running. */

@@ -6,16 +6,16 @@ import type { DescMessage, DescMethod, MessageInitShape, MessageShape } from "@b
 import { Client, connectivityState, status } from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, ClientUnaryCall, ServiceError } from "@grpc/grpc-js";
 
-import { after, afterReading, measureStalls, nowMs, onAbort } from "./clock.js";
+import { Acceptance } from "./acceptance.js";
+import { after, afterReading, nowMs, onAbort } from "./clock.js";
 import { sharedByCopies } from "./copies.js";
 import { CallFailedError } from "./errors.js";
-import { Cluster } from "./gen/fencepost/v1/cluster_pb.js";
+import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
 import { CallMetadata, leaveBaggageBehind } from "./metadata.js";
 import type { Operation } from "./pipeline.js";
 import { Pipelines, type StreamPause } from "./pipelines.js";
 import { isCompletion, Progress } from "./progress.js";
-import type { QueueingDelay } from "./queueing-delay.js";
 import type { ReconnectPause } from "./reconnect-pause.js";
 import { isNodeAtLimit, isRecall, isRetryable, isTimeout, StatusError } from "./status.js";
 import type { CallParameters, Method } from "./transport.js";
@@ -40,9 +40,6 @@ export interface AttemptObserver {
 export interface NodeState {
   streamPause: StreamPause;
   reconnectPause: ReconnectPause;
-  delay: QueueingDelay;
-  /** Returns the longest timeout that a congested node of the cluster needs, or 0. */
-  congestedTimeoutMs: () => number;
 }
 
 export interface SendOptions<Response> extends Pick<CallParameters<Response>, "signal" | "isBackground" | "onMessage"> {
@@ -66,7 +63,11 @@ export interface SendOptions<Response> extends Pick<CallParameters<Response>, "s
 export class Connection {
   isRetired = false;
   isClosed = false;
+  /** What the node has said about itself in its last response. */
+  isCongested = false;
+  isLeader = false;
   readonly progress = new Progress();
+  readonly acceptance: Acceptance = new Acceptance(this);
   readonly #client: Client;
   readonly #pipelines: Pipelines;
   /** The function that fails each open call. */
@@ -79,8 +80,6 @@ export class Connection {
   /** The last node that has answered. */
   #nodeId?: bigint;
   #nodeChangedAt = -Infinity;
-  /** Whether it has a last chance to receive something before it is replaced. */
-  #isSuspected = false;
   /** Counts the signs of life from the node. */
   #received = 0;
   /** The time of the last one, by `nowMs`. */
@@ -119,10 +118,6 @@ export class Connection {
     return nowMs() - this.#nodeChangedAt < BALANCED_MS;
   }
 
-  get delay(): QueueingDelay {
-    return this.node.delay;
-  }
-
   /** Sends a request once. `whileOpen` gets the function that fails the call, and returns one to run at its end. */
   send<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
@@ -132,7 +127,6 @@ export class Connection {
   ): Promise<MessageShape<O>> {
     const { timeoutMs, signal, isBackground, onMessage, observer, mayStream, isNewWork = false } = options;
     const started = nowMs();
-    const waits = whileOpen !== undefined;
     const isProbe = method.name === Cluster.method.status.name;
     if (!isBackground) this.#hadForegroundCall = true;
     return new Promise((resolve, reject) => {
@@ -140,7 +134,7 @@ export class Connection {
       const finish = (error?: Error) => {
         if (!this.#calls.delete(fail)) return;
         // Behind a load balancer, a stream would stay at the node that fails.
-        if (isTimeout(error)) this.#pipelines.retireIfStuckSince(started, waits || isProbe);
+        if (isTimeout(error)) this.#pipelines.retireIfStuckSince(started);
         else if (isRetryable(error) && !isNodeAtLimit(error) && !isRecall(error)) this.#pipelines.retire();
         for (const stop of stops) stop?.();
         observer?.onEnd(this, error);
@@ -153,10 +147,9 @@ export class Connection {
       };
       const onResponse = (response: unknown) => {
         const { header } = response as { header?: ResponseHeader };
-        if (isCompletion(method, response)) this.progress.record(started, waits, !isNewWork);
-        if (endSample) this.delay.recordStatus(started, endSample(), isFromLeader(header));
-        else if (!isProbe) this.delay.recordCall(started);
-        this.#recordResponder(header);
+        this.#noteHeader(header);
+        if (isCompletion(method, response)) this.progress.note(started);
+        else if (isProbe) this.acceptance.noteStatus(started, response as StatusResponse);
         resolve(response as MessageShape<O>);
         finish();
       };
@@ -220,11 +213,8 @@ export class Connection {
       };
       this.#calls.add(fail);
       observer?.onSent(this);
-      // The time of a handshake is no queueing delay.
-      const endSample = isProbe && this.#wasReady ? measureStalls() : undefined;
       const stops = [
         leaveStream,
-        endSample,
         this.#startTimer(started, options, isProbe, timeOut),
         whileOpen?.(fail),
         onAbort(signal, () => fail(signal?.reason as Error)),
@@ -281,32 +271,22 @@ export class Connection {
    */
   #expiry(started: number, timeoutMs: number, isUrgent: boolean): number {
     const isStuck = (isUrgent || this.isBalanced) && this.progress.hasOvertaken(started, timeoutMs);
-    return isStuck ? started : this.progress.expiry(started, timeoutMs, isUrgent);
+    return isStuck ? started : this.progress.expiry(started, timeoutMs);
   }
 
   /** Behind a load balancer, other nodes complete calls while that of the waiter is frozen. */
   #probeExpiry(started: number): number {
-    return this.progress.isRecent(started) && !this.isBalanced ? Infinity : started;
+    return this.progress.isCompleting(started) && !this.isBalanced ? Infinity : started;
   }
 
-  /** Gives up a silent connection. While a node is congested, it first gets more time, because handshakes add load. */
+  /** Gives up a silent connection, unless new work has just replaced one. */
   #suspect(isNewWork: boolean): void {
-    const graceMs = this.node.congestedTimeoutMs();
-    if (graceMs === 0) {
-      this.isRetired ||= this.node.reconnectPause.tryReplace(isNewWork);
-    } else if (!this.#isSuspected) {
-      this.#isSuspected = true;
-      const received = this.#received;
-      const decide = () => {
-        this.#isSuspected = false;
-        const isSilent = this.#received === received && !this.isRetired;
-        if (isSilent && this.node.reconnectPause.tryReplace(isNewWork)) this.retire();
-      };
-      after(graceMs, decide, true);
-    }
+    this.isRetired ||= this.node.reconnectPause.tryReplace(isNewWork);
   }
 
-  #recordResponder(header: ResponseHeader | undefined): void {
+  #noteHeader(header: ResponseHeader | undefined): void {
+    this.isCongested = Boolean(header?.congested);
+    this.isLeader = isFromLeader(header);
     if (this.#nodeId !== undefined && header?.nodeId !== this.#nodeId) this.#nodeChangedAt = nowMs();
     this.#nodeId = header?.nodeId;
   }

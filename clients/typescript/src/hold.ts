@@ -47,6 +47,7 @@ export interface HoldTimes {
   keepAfterFailure?: boolean;
   atMostMs?: number;
   timeoutMs?: number;
+  isElection?: boolean;
 }
 
 /** Replaces the settings of a hold for one of its requests. */
@@ -58,6 +59,8 @@ export class Hold {
   canHaveHadEffect = false;
   readonly holder: string;
   readonly timeoutMs: number;
+  /** Set for a scheduled job. Until its first grant, a later request could repeat a run that has finished elsewhere. */
+  readonly latest?: () => number;
   /** Set when a detach begins. Returns whether it has made a ticket. */
   detachment?: Promise<boolean>;
   readonly #locks = new Map<string, { acquisition: Acquisition; grant?: Grant }>();
@@ -72,6 +75,7 @@ export class Hold {
   /** What has kept the hold from the cluster when its wait ended. */
   #outage?: Error;
   #keepUntil = -Infinity;
+  #hadGrant = false;
   #hasFailed = false;
   #cancelMaximum?: () => void;
   #released?: Promise<LeaseLostError | undefined>;
@@ -85,6 +89,12 @@ export class Hold {
     this.timeoutMs = times.timeoutMs ?? session.transport.timeoutMs;
     this.#begunAt = session.events ? nowMs() : 0;
     this.#waitEnd = times.waitMs ? nowMs() + times.waitMs : Infinity;
+    if (times.atLeastMs && !times.waitMs && !times.isElection) {
+      const latest = nowMs() + Math.max(times.atLeastMs, this.timeoutMs);
+      this.latest = () => (this.#hadGrant ? Infinity : latest);
+      // It passes a batch of other holds.
+      this.#lane = "begun";
+    }
     session.unreleased.add(this);
   }
 
@@ -130,6 +140,7 @@ export class Hold {
       waitMs,
       timeoutMs,
       nextLane: this.nextLane,
+      latest: this.latest,
       afterOutage: this.noteOutage,
       onFailure: outages?.onFailure ?? onFailure,
     };
@@ -161,6 +172,7 @@ export class Hold {
     this.#locks.set(resource, { acquisition });
     try {
       const grant = await run();
+      this.#hadGrant = true;
       this.#locks.set(resource, { acquisition, grant });
       this.session.renewer.add(grant);
       this.session.transport.track?.(grant);

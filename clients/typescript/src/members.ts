@@ -129,7 +129,7 @@ export class Members {
     this.#askedAt = nowMs();
     const node = this.router.choose(new Set());
     readStatus(node).catch((error: unknown) => {
-      if (isOutage(error) && !(isTimeout(error) && node.isAlive(-Infinity, false))) this.router.avoid(node);
+      if (isOutage(error) && !(isTimeout(error) && node.isCompleting)) this.router.avoid(node);
     });
   }
 

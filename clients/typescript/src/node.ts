@@ -4,20 +4,19 @@ import { checkServerIdentity } from "node:tls";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { ChannelCredentials, status, type ChannelOptions } from "@grpc/grpc-js";
 
-import { abortable, nowMs, sleep } from "./clock.js";
+import { abortable, after, nowMs } from "./clock.js";
 import { checkNextTick, Connection, isNextTickFake, type NodeState, type SendOptions } from "./connection.js";
 import type { Credentials } from "./credentials.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { StreamPause } from "./pipelines.js";
 import { SLOW_TIMEOUT_MS_MAX, URGENT_TIMEOUT_MS_MAX } from "./progress.js";
-import { QueueingDelay } from "./queueing-delay.js";
 import { ReconnectPause } from "./reconnect-pause.js";
 import { isRetryable, OldCredentialsError, StatusError, withEffect } from "./status.js";
 import type { Method } from "./transport.js";
 
 const PROBE_PAUSE_MS = 500;
 /** With the pause before its probe, this leaves a waiter time to reconnect within 1.5 s. */
-const CONGESTED_PROBE_MS_MAX = 900;
+const CONGESTED_PROBE_MS = 900;
 /** The least time between two connections that are retired because they lead to another cluster. */
 const FOREIGN_PAUSE_MS = 1000;
 const ACCESS_CODES = [status.UNAUTHENTICATED, status.PERMISSION_DENIED];
@@ -46,7 +45,8 @@ interface Probe {
   connection: Connection;
   timeoutMs: number;
   waiters: Set<(error: Error) => void>;
-  stop: AbortController;
+  /** Ends the pause or the call in progress. */
+  stop?: () => void;
 }
 
 /** Returns the host of `host:port`, without the brackets of IPv6. */
@@ -65,8 +65,7 @@ export class Node {
   closed = false;
   /** For messages. */
   readonly label: string;
-  readonly delay = new QueueingDelay();
-  readonly #state: NodeState;
+  readonly #state: NodeState = { streamPause: new StreamPause(), reconnectPause: new ReconnectPause() };
   #foreignRetiredAt = -Infinity;
   /** The last is the newest. The others are retired, but may still have calls. */
   #connections: Connection[] = [];
@@ -78,10 +77,7 @@ export class Node {
     private credentials: Credentials,
     private readonly rereadToken?: () => Promise<void>,
     private readonly onStatus?: (node: Node, response: StatusResponse) => void,
-    congestedTimeoutMs = () => 0,
   ) {
-    const { delay } = this;
-    this.#state = { streamPause: new StreamPause(), reconnectPause: new ReconnectPause(), delay, congestedTimeoutMs };
     this.label = name === address ? name : `${name} at ${address}`;
   }
 
@@ -117,14 +113,8 @@ export class Node {
   }
 
   /** Whether any of its connections makes progress. It may then be slow, but has not failed. */
-  isAlive(sinceMs: number, isProbed: boolean): boolean {
-    return this.#connections.some(({ progress }) => progress.isAlive(sinceMs, isProbed));
-  }
-
-  /** Whether it has answered late since its last failure. It is then only slow. */
-  get isOnlyCongested(): boolean {
-    const { sample } = this.delay;
-    return sample !== undefined && sample.isCongested && sample.ended > this.failedAt;
+  get isCompleting(): boolean {
+    return this.#connections.some(({ progress }) => progress.isCompleting());
   }
 
   retireIfSilentSince(sinceMs: number, isNewWork: boolean): void {
@@ -174,17 +164,17 @@ export class Node {
   /** Calls `fail` if the node stops answering. Returns the function that ends this. */
   #joinProbe(connection: Connection, timeoutMs: number, fail: (error: Error) => void): () => void {
     const running = [...this.#probes].find((probe) => probe.connection === connection && probe.timeoutMs === timeoutMs);
-    const probe: Probe = running ?? { connection, timeoutMs, waiters: new Set(), stop: new AbortController() };
+    const probe: Probe = running ?? { connection, timeoutMs, waiters: new Set() };
     if (!running) {
       this.#probes.add(probe);
-      void this.#runProbe(probe);
+      this.#probeLater(probe);
     }
     probe.waiters.add(fail);
     return () => {
       probe.waiters.delete(fail);
       if (probe.waiters.size > 0) return;
       this.#probes.delete(probe);
-      probe.stop.abort();
+      probe.stop?.();
     };
   }
 
@@ -192,31 +182,38 @@ export class Node {
    * Returns the least that a probe should get at a congested node, and otherwise 0. A waiter has more time to leave a dead
    * leader, because its successor must be elected first, and then keeps all positions longer.
    */
-  #congestedProbeMs({ isBalanced }: Connection): number {
-    const isLeader = this.delay.sample?.isLeader && !isBalanced;
-    return Math.min(this.delay.timeoutMs, isLeader ? URGENT_TIMEOUT_MS_MAX : CONGESTED_PROBE_MS_MAX);
+  #congestedProbeMs({ isCongested, isLeader, isBalanced }: Connection): number {
+    if (!isCongested) return 0;
+    return isLeader && !isBalanced ? URGENT_TIMEOUT_MS_MAX : CONGESTED_PROBE_MS;
+  }
+
+  /** Most waits end within this pause, so it has a plain timer: aborting a signal would be much of their cost. */
+  #probeLater(probe: Probe): void {
+    probe.stop = after(PROBE_PAUSE_MS, () => void this.#runProbe(probe));
   }
 
   /** A frozen node keeps its connections open, so only a second call distinguishes it from a long wait. */
-  async #runProbe({ connection, timeoutMs: leastMs, waiters, stop: { signal } }: Probe): Promise<void> {
-    while (!signal.aborted) {
-      try {
-        await sleep(PROBE_PAUSE_MS, signal);
-        const timeoutMs = Math.max(leastMs, this.#congestedProbeMs(connection));
-        // There is a limit, because a load balancer goes unnoticed while only one of its nodes answers.
-        const options = { timeoutMs, limitMs: SLOW_TIMEOUT_MS_MAX, signal, connection };
-        const response = this.attempt(Cluster.method.status, {}, options);
-        // A load balancer can send that call to another node than a stream.
-        connection.probeStreams(timeoutMs);
-        await response;
-      } catch (error) {
-        // A node that refuses the probe is alive, and still reports its waiters.
-        const isRefusal =
-          error instanceof StatusError && (error.code === status.RESOURCE_EXHAUSTED || !isRetryable(error));
-        if (isRefusal || error instanceof OldCredentialsError) continue;
+  async #runProbe(probe: Probe): Promise<void> {
+    const { connection, waiters } = probe;
+    const stop = new AbortController();
+    probe.stop = () => stop.abort();
+    try {
+      const timeoutMs = Math.max(probe.timeoutMs, this.#congestedProbeMs(connection));
+      // There is a limit, because a load balancer goes unnoticed while only one of its nodes answers.
+      const options = { timeoutMs, limitMs: SLOW_TIMEOUT_MS_MAX, signal: stop.signal, connection };
+      const response = this.attempt(Cluster.method.status, {}, options);
+      // A load balancer can send that call to another node than a stream.
+      connection.probeStreams(timeoutMs);
+      await response;
+    } catch (error) {
+      // A node that refuses the probe is alive, and still reports its waiters.
+      const isRefusal =
+        error instanceof StatusError && (error.code === status.RESOURCE_EXHAUSTED || !isRetryable(error));
+      if (!isRefusal && !(error instanceof OldCredentialsError)) {
         const failure = withEffect(error, true) as Error;
         for (const fail of waiters) fail(failure);
       }
     }
+    if (!stop.signal.aborted) this.#probeLater(probe);
   }
 }

@@ -96,8 +96,7 @@ export class Pipeline {
     const id = this.#awaited.get(operation);
     if (id && this.#sent.has(id)) {
       const leftAt = nowMs();
-      const waits = limitOf(operation) === "waits";
-      after(ABANDONED_MS, () => this.#sent.has(id) && !this.progress.isAlive(leftAt, waits) && this.retire(), true);
+      after(ABANDONED_MS, () => this.#sent.has(id) && !this.progress.isCompleting(leftAt) && this.retire(), true);
     }
     if (this.#unsent.delete(operation)) this.#counts[limitOf(operation)] -= 1;
     if (!(this.#awaited.delete(operation) || this.#expected.delete(operation)) || this.#awaited.size > 0) return;
@@ -175,7 +174,7 @@ export class Pipeline {
     if (!operation) return;
     this.#sent.delete(Number(id));
     this.#counts[limitOf(operation)] -= 1;
-    if (answer.case === operation.request.case) this.progress.record(operation.started, limitOf(operation) === "waits");
+    if (answer.case === operation.request.case) this.progress.note(operation.started);
     if (!this.#awaited.has(operation)) return;
     if (answer.case === operation.request.case) operation.onResponse(answer.value);
     else if (answer.case === "failure") operation.onFailure(StatusError.fromFailure(this.label, answer.value));

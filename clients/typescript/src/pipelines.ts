@@ -60,8 +60,8 @@ export class Pipelines {
   }
 
   /** Retires the stream after a timeout, unless it still completes other calls. */
-  retireIfStuckSince(sinceMs: number, isProbed: boolean): void {
-    if (!this.#current?.progress.isAlive(sinceMs, isProbed)) this.retire();
+  retireIfStuckSince(sinceMs: number): void {
+    if (!this.#current?.progress.isCompleting(sinceMs)) this.retire();
   }
 
   #onRetired(why: Retirement): void {

@@ -63,11 +63,11 @@ export class Reader {
 
   /** Outlasts an outage until the wait ends. */
   async #repeat<T>(call: (limits: CallParameters<unknown>) => Promise<T>, signal: AbortSignal): Promise<T> {
-    const { timeoutMs, noteOutage: afterOutage } = this.hold;
+    const { timeoutMs, latest, noteOutage: afterOutage } = this.hold;
     const onOutage = (error: Error) => (this.outage = error);
     for (;;) {
       try {
-        const response = await call({ signal, timeoutMs, lane: this.hold.nextLane(), onOutage, afterOutage });
+        const response = await call({ signal, timeoutMs, lane: this.hold.nextLane(), latest, onOutage, afterOutage });
         this.outage = undefined;
         return response;
       } catch (error) {

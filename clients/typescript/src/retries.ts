@@ -1,13 +1,11 @@
 // Whether, where and when one call makes its next attempt.
 
+import { Attempt, type CallContext } from "./attempt.js";
 import { Backoff } from "./backoff.js";
 import { nowMs, sleep } from "./clock.js";
-import type { Connection } from "./connection.js";
 import type { CallFailedError } from "./errors.js";
 import type { Node } from "./node.js";
-import { SLOW_TIMEOUT_MS_MAX, URGENT_TIMEOUT_MS_MAX, type Latency } from "./progress.js";
-import type { RetryBudget } from "./retry-budget.js";
-import type { Router } from "./router.js";
+import { SLOW_TIMEOUT_MS_MAX, URGENT_TIMEOUT_MS_MAX } from "./progress.js";
 import {
   isNodeAtLimit,
   isOverloaded,
@@ -19,7 +17,7 @@ import {
   StreamEndedError,
 } from "./status.js";
 import type { Lane } from "./transport.js";
-import type { CongestionWindow, Permit } from "./window.js";
+import type { Permit } from "./window.js";
 
 /** Cleanup must notice soon that a node accepts calls again. */
 const BACKGROUND_PAUSE_MS_MAX = 1000;
@@ -31,10 +29,6 @@ const WARNING_DELAY_MS = 3000;
 const RECALL_AGE_MS_MIN = 500;
 /** Longer than the cluster keeps the position of a waiter without a call. */
 const POSITION_MS = 5000;
-/** How long a call may fail without using the budget, except for timeouts and OVERLOADED. This covers a failover. */
-const FREE_RETRIES_MS = 1000;
-/** With so much time left, a call makes one attempt without the budget. */
-const LAST_ATTEMPT_MS = 1000;
 
 interface RetriedCall {
   method: string;
@@ -42,32 +36,11 @@ interface RetriedCall {
   begun: number;
   timeoutMs: number;
   waitMs: number;
+  signal: AbortSignal | undefined;
   isRenewal: boolean;
   isBackground: boolean | undefined;
   /** That of the first attempt. */
   lane: Lane | "bypass";
-}
-
-/** What the calls of one client share. */
-export interface RetryContext {
-  router: Router;
-  budget: RetryBudget;
-  window: CongestionWindow;
-  latency: Latency;
-}
-
-export interface Attempt {
-  /** By `nowMs`. */
-  started: number;
-  /** How long the node may be silent. */
-  timeoutMs: number;
-  /** How long the attempt may last while the node completes other calls. */
-  limitMs: number;
-  /** Absent if the attempt only waits for the cluster to be found. */
-  node?: Node;
-  permit?: Permit;
-  /** Set when the request is sent. */
-  connection?: Connection;
 }
 
 export class Retries {
@@ -82,10 +55,9 @@ export class Retries {
   #failingSince: number;
   #retryAt?: Node;
   #timeouts = 0;
-  #hasSkippedBudget = false;
 
   constructor(
-    private readonly context: RetryContext,
+    private readonly context: CallContext,
     readonly call: RetriedCall,
   ) {
     // The cluster allows for slow clocks, so its waits are slightly longer.
@@ -102,7 +74,7 @@ export class Retries {
 
   /** That of the next attempt. The promise "Fair" outranks the window, so a waiter with a position does not wait. */
   get lane(): Lane | "bypass" {
-    return this.#mayHavePosition || this.context.window.scout === this ? "immediate" : this.#lane;
+    return this.#mayHavePosition ? "immediate" : this.#lane;
   }
 
   get #mayHavePosition(): boolean {
@@ -124,44 +96,38 @@ export class Retries {
 
   /** Without a node, the attempt only waits for the cluster to be found. */
   startAttempt(attemptMs: number, node?: Node, permit?: Permit): Attempt {
-    const started = nowMs();
+    const attempt = new Attempt(this.context, this.call, node, permit);
     const ownMs = attemptMs * this.timeoutFactor;
     // A waiter has its probes, and a regular renewal must try several nodes within its lease.
     if (!node || !permit || this.call.waitMs > 0) {
-      const timeoutMs = ownMs + Math.max(0, this.#waitEnd - started);
-      return { started, timeoutMs, limitMs: timeoutMs, node, permit };
+      attempt.limitMs = attempt.timeoutMs = ownMs + Math.max(0, this.#waitEnd - attempt.started);
+      return attempt;
     }
-    // A claim has 2 s, also if a congested node then dies, and needs time for another attempt.
-    const isImmediate = this.#lane === "immediate";
-    const slowMs = Math.max(this.context.latency.timeoutMs, isImmediate ? 0 : node.delay.timeoutMs);
-    const timeoutMs = Math.max(ownMs, this.isNewWork ? slowMs : Math.min(slowMs, URGENT_TIMEOUT_MS_MAX));
-    const longestMs = isImmediate ? 2 * ownMs : Math.min(this.remainingMs() / 2, SLOW_TIMEOUT_MS_MAX);
+    const slowMs = this.context.latency.timeoutMs;
+    attempt.timeoutMs = Math.max(ownMs, this.isNewWork ? slowMs : Math.min(slowMs, URGENT_TIMEOUT_MS_MAX));
+    // A claim needs time for another attempt.
+    const longestMs = this.#lane === "immediate" ? 2 * ownMs : Math.min(this.remainingMs() / 2, SLOW_TIMEOUT_MS_MAX);
     // Only with a short deadline does a node report NO_LEADER before the timeout.
-    const limitMs = permit.isInOutage ? timeoutMs : Math.max(timeoutMs, longestMs);
-    return { started, timeoutMs, limitMs, node, permit };
+    attempt.limitMs = Math.max(attempt.timeoutMs, this.context.window.isInOutage ? 0 : longestMs);
+    return attempt;
   }
 
   chooseNode(): Node {
     return this.#retryAt ?? this.context.router.choose(this.#backoff.tried, this.#backoff.round);
   }
 
-  onCompletion(attempt: Attempt): void {
-    this.context.budget.onCompletion();
-    if (this.call.waitMs === 0) this.context.latency.record(attempt.started);
-  }
-
-  /** Must follow the last attempt. */
-  end(): void {
-    if (this.context.window.scout === this) this.context.window.scout = undefined;
+  /** Sends a retry to the node that other calls have found. */
+  followOthers(): void {
+    if (this.lastError) this.#retryAt = this.context.router.choose(new Set());
   }
 
   /** Whether the node is only slow or has recalled a waiter, so that the failure does not count against it. */
   isExcused({ node, connection, started }: Attempt, error: StatusError): boolean {
     if (!connection) return false;
-    if (isTimeout(error)) return connection.progress.isAlive(started, this.call.waitMs > 0);
+    if (isTimeout(error)) return connection.progress.isCompleting(started);
     // A leader that is cut off fills up too, and an urgent call cannot wait until it notices.
     if (isOverloaded(error))
-      return node === this.context.router.leader && (this.isNewWork || connection.progress.isRecent());
+      return node === this.context.router.leader && (this.isNewWork || connection.progress.isCompleting());
     return this.call.waitMs > 0 && isRecall(error);
   }
 
@@ -172,8 +138,6 @@ export class Retries {
     const isRecalled = isExcused && isRecall(error);
     if (!isRecalled) this.lastError = error;
     if (this.#lane === "new" && !isRecalled) this.#lane = "begun";
-    if (node && isTimeout(error) && this.#lane === "begun" && this.call.waitMs === 0)
-      this.context.window.scout ??= this;
     if (node && this.call.waitMs > 0) {
       if (!isNodeAtLimit(error)) this.#positionUntil = nowMs() + POSITION_MS;
       const wasHealthy = nowMs() - started > HEALTHY_MS;
@@ -192,15 +156,15 @@ export class Retries {
   }
 
   /** Waits until the next attempt is due. Throws if the time of the call ends first. */
-  async pause(attempt: Attempt, error: StatusError, signal: AbortSignal | undefined): Promise<void> {
+  async pause(attempt: Attempt, error: StatusError): Promise<void> {
     const { node, connection, started, timeoutMs } = attempt;
-    const { begun, isBackground } = this.call;
+    const { begun, signal, isBackground } = this.call;
     // Cleanup lets only one of its calls continue after a failure.
     if (this.#lane === "cleanup") this.#lane = "immediate";
     // A node that runs out of time reports this just before the deadline, possibly as UNAVAILABLE.
     const timedOut = isTimeout(error) || nowMs() - started > timeoutMs / 2;
     // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
-    if (isTimeout(error) && !connection?.progress.isRecent(started) && ++this.#timeouts === 2)
+    if (isTimeout(error) && !connection?.progress.isCompleting(started) && ++this.#timeouts === 2)
       for (const each of this.context.router.nodes) each.retireIfSilentSince(begun, this.isNewWork);
     // For a call that stays at its node, each attempt is a round.
     const nodes = node && node === this.#retryAt ? [node] : this.context.router.nodesOf(this.#backoff.round);
@@ -210,12 +174,7 @@ export class Retries {
     const pauseMs = Math.max(backoffMs, isBackground ? Math.min(askedMs, BACKGROUND_PAUSE_MS_MAX) : askedMs);
     const isLast = pauseMs >= this.remainingMs();
     const pausedAt = nowMs();
-    // Joining a queue does not refill the budget, so waiters would return slowly after an outage.
-    const isLasting = this.call.waitMs === 0 && pausedAt - this.#failingSince >= FREE_RETRIES_MS;
-    const isFree = !isTimeout(error) && !isOverloaded(error) && !isLasting;
     await sleep(Math.min(pauseMs, this.remainingMs()), signal, isBackground);
-    if (this.isNewWork && !isFree && !isLast && !this.context.budget.tryTake())
-      await this.#waitForBudget(error, signal);
     if (isLast || this.remainingMs() <= 0) throw this.timeoutError(error);
     if (this.#retryAt && this.#retryAt.failedAt > pausedAt) this.#retryAt = undefined;
   }
@@ -237,14 +196,6 @@ export class Retries {
     // Another follower would only forward the call.
     const { leader } = this.context.router;
     return this.isNewWork && isOverloaded(error) && leader && !this.#backoff.tried.has(leader) ? leader : undefined;
-  }
-
-  /** Returns when the call may make an attempt. Throws if its time ends first. */
-  async #waitForBudget(error: StatusError, signal: AbortSignal | undefined): Promise<void> {
-    const until = nowMs() + this.remainingMs() - (this.#hasSkippedBudget ? 0 : LAST_ATTEMPT_MS);
-    if (await this.context.budget.take(until, signal)) return;
-    if (this.#hasSkippedBudget) throw this.timeoutError(error);
-    this.#hasSkippedBudget = true;
   }
 }
 

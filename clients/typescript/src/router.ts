@@ -68,6 +68,8 @@ export class Router {
   }
 
   choose(tried: Set<Node>, round = 1): Node {
+    // Nearly all calls end here.
+    if (tried.size === 0 && this.outdated.length === 0 && this.#preferred?.closed === false) return this.#preferred;
     const nodes = this.nodesOf(round);
     const untried = nodes.filter((node) => !tried.has(node));
     // Calls choose only after a node has answered, and a name never loses all its addresses.
@@ -80,8 +82,7 @@ export class Router {
     const hint = header?.leader?.address;
     const leaders = this.nodes.filter(({ name, address }) => name === hint || address === hint);
     const leader = leaders.includes(answering) ? undefined : healthiest(leaders);
-    // Calls through its followers would make a congested leader slower.
-    if (leader && (nowMs() - leader.failedAt > AVOID_MS || leader.isOnlyCongested)) this.#preferred = leader;
+    if (leader && nowMs() - leader.failedAt > AVOID_MS) this.#preferred = leader;
     this.leader = leaders.includes(answering) || isFromLeader(header) ? answering : leader;
   }
 
@@ -198,8 +199,7 @@ export class Router {
 
   #newNode(name: string, address: string): Node {
     const rereadToken = () => this.#credentials.rereadToken();
-    const congestedTimeoutMs = () => Math.max(0, ...this.nodes.map(({ delay }) => delay.timeoutMs));
-    return new Node(name, address, this.#credentials.current, rereadToken, this.onStatus, congestedTimeoutMs);
+    return new Node(name, address, this.#credentials.current, rereadToken, this.onStatus);
   }
 }
 

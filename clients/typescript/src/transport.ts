@@ -16,7 +16,7 @@ export type Method<I extends DescMessage, O extends DescMessage> =
 export type Lane =
   | "immediate" // Takes room, but never waits, because a grant or a position is at stake.
   | "cleanup" // Takes room from new work, but never waits behind it.
-  | "begun" // Retries and further calls of new work, so that work that has begun also ends.
+  | "begun" // Retries, scheduled jobs and further calls of new work, so that work that has begun also ends.
   | "new"; // The first call of an operation, or a poll.
 
 export interface CallParameters<Response = never> {
@@ -29,6 +29,8 @@ export interface CallParameters<Response = never> {
   waitMs?: number;
   /** That of the first attempt; by default "new". Regular renewals and hints bypass the window. */
   lane?: Lane | "bypass";
+  /** Returns the time after which no attempt of a scheduled job may begin, by `nowMs`. */
+  latest?: () => number;
   /** Set for a candidate for leader, whose `onFailure` must learn of an outage even if it gets no permit. */
   isCandidate?: boolean;
   /** Learns by how much the time in the window's queue has postponed the end of the wait, and of the call. */
@@ -82,7 +84,7 @@ export interface Transport {
   warn?(error: StatusError): void;
   /** Learns of each new lease, so that it can end it without a call. */
   track?(grant: Grant): void;
-  /** Restores the largest congestion window, for the last releases of a client. */
+  /** Opens the congestion window, for the last releases of a client. */
   openWindow?(): void;
   close(): void;
 }

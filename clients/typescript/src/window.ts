@@ -1,52 +1,78 @@
 // The congestion window, as in TCP. It keeps the calls that a cluster cannot serve yet in the client, where they cost the
 // nodes nothing, cannot time out, and delay no renewal. Without it, their retries would keep the cluster overloaded.
 
+import { status } from "@grpc/grpc-js";
+
 import { after, nowMs, onAbort } from "./clock.js";
-import type { StatusError } from "./status.js";
+import { isOverloaded, isRecall, isTimeout, StatusError } from "./status.js";
 import type { CallParameters, Lane } from "./transport.js";
 
-/** The limit for attempts of new work, and that for cleanup. A node still answers a renewal behind them in time. */
-export const ATTEMPTS_MAX = 64;
+/** The limit for new work at a nearby cluster, and that for cleanup. A node still answers a renewal behind them in time. */
+export const NEAR_LIMIT = 64;
+const NEAR_LATENCY_MS = 10;
+/** The most at any distance. */
+export const FAR_LIMIT = 1024;
 export const WINDOW_MIN = 4;
-const WINDOW_MAX = 2 * ATTEMPTS_MAX;
-/** How long the window stays small if the client has too few calls to grow it. */
-const CONGESTION_KEPT_MS = 10_000;
+/** How much longer than the fastest one a call may take at a congested node. */
+const QUEUEING_MS_MAX = 500;
+/** A second, whose timer can be slightly early. Slow disks suffice for a shorter timeout. */
+const COLLAPSE_MS = 990;
+/** How long a failed attempt keeps its room, so that quick failures cause few retries. */
+const FAILURE_PAUSE_MS = 100;
+/** How long a client without calls keeps a small window. */
+const FAILURE_KEPT_MS = 10_000;
 const PERSIST_MS = 1000;
 /** In the order of their admission. */
 const QUEUED_LANES = ["cleanup", "begun", "new"] as const;
 
-/** What the end of an attempt says about the cluster. */
-export type Feedback =
-  | "none"
-  | "prompt" // Completed without a long queue: the window grows.
-  | "delayed" // Completed, but more calls might lengthen a queue.
-  | "late" // Completed after a long queue: the window shrinks.
-  | "overloaded" // Refused: the window shrinks.
-  | "failure" // The node is unavailable.
-  | "timeout"; // The node has gone silent: the window collapses.
+/** The right to one attempt. It leaves the window only once, so the result of an accepted waiter changes nothing. */
+export class Permit {
+  hasLeft = false;
 
-/** The right to one attempt. */
-export interface Permit {
-  readonly lane: Lane;
-  readonly generation: number;
-  /** Whether the attempt begins after a failure, with no completion since. */
-  readonly isInOutage: boolean;
-  hasLeft: boolean;
+  constructor(
+    readonly window: CongestionWindow,
+    readonly lane: Lane,
+    readonly generation: number,
+  ) {}
+
+  /** Ends an attempt that the node has completed, or accepted. */
+  complete(tookMs: number, isCongested: boolean): void {
+    if (this.hasLeft) return;
+    this.window.noteCompletion(this, tookMs, isCongested);
+    this.free();
+  }
+
+  /** Ends an attempt that has failed at a node that completes no other calls. */
+  fail(tookMs: number, error: unknown): void {
+    if (this.hasLeft || !isFailure(error)) return this.free();
+    this.hasLeft = true;
+    this.window.noteFailure(this, tookMs, error);
+    after(FAILURE_PAUSE_MS, () => this.window.vacate(this), true);
+  }
+
+  /** Ends an attempt that says nothing about the cluster. */
+  free(): void {
+    if (this.hasLeft) return;
+    this.hasLeft = true;
+    this.window.vacate(this);
+  }
 }
+
+type QueueOptions = Pick<CallParameters, "signal" | "isBackground" | "onPostponed" | "latest">;
 
 const noPermits = (): Record<Lane, number> => ({ immediate: 0, cleanup: 0, begun: 0, new: 0 });
 const newQueue = () => new Set<(permit: Permit) => void>();
 
-/** It starts at its maximum, so a healthy cluster needs no slow start. It can double or halve in one round trip. */
+/**
+ * It is open until a node fails or reports congestion, so that it costs a healthy cluster no round trip. Then it can
+ * double or halve in one round trip, and it opens again once no call waits for it.
+ */
 export class CongestionWindow {
   /** That of the last attempt, if none has completed since. */
   failure?: StatusError;
-  /**
-   * The one call that repeats its timeouts without waiting here. Its backoff finds the next node, or the timeout that a
-   * slow cluster needs. Calls that take turns would be too slow at that.
-   */
-  scout?: object;
-  #size = WINDOW_MAX;
+  #size = Infinity;
+  /** Of the attempts that were completed without congestion. */
+  #fastestMs?: number;
   /** Those of this generation that are in use. */
   #permits = noPermits();
   /** Counts the collapses. */
@@ -55,16 +81,20 @@ export class CongestionWindow {
   #completedAt = -Infinity;
   /** The last admission in a lane that can wait. */
   #admittedAt = -Infinity;
-  #shrunkAt = -Infinity;
   #isPersistDue = false;
 
   get hasQueue(): boolean {
-    return QUEUED_LANES.some((lane) => this.#queues[lane].size > 0);
+    return this.#queues.new.size + this.#queues.begun.size + this.#queues.cleanup.size > 0;
   }
 
-  /** Whether the client has more calls than the smallest window admits. */
-  get isInUse(): boolean {
-    return this.#inUse > WINDOW_MIN || this.hasQueue;
+  /** Whether an attempt has failed, and none has completed since. */
+  get isInOutage(): boolean {
+    return this.failure !== undefined && !isOverloaded(this.failure);
+  }
+
+  /** Grows with the distance, because most attempts of a distant client are on their way, and not at the node. */
+  get #limit(): number {
+    return Math.min(NEAR_LIMIT * Math.max(Math.floor((this.#fastestMs ?? 0) / NEAR_LATENCY_MS), 1), FAR_LIMIT);
   }
 
   get #newWork(): number {
@@ -77,25 +107,26 @@ export class CongestionWindow {
 
   /** Returns a permit if the lane has room. No call is then queued in it. */
   tryEnter(lane: Lane): Permit | undefined {
-    if (this.#size < WINDOW_MAX && !this.hasQueue && nowMs() - this.#shrunkAt >= CONGESTION_KEPT_MS) this.open();
+    if (this.#size < Infinity && nowMs() - this.#admittedAt >= FAILURE_KEPT_MS) {
+      this.failure = undefined;
+      this.open();
+    }
     return this.#hasRoom(lane) ? this.#admit(lane) : undefined;
   }
 
   /**
-   * Waits for a permit, and returns nothing if `timeoutMs` ends first. The time up to the last completion of another
-   * attempt does not count, and is reported to `onPostponed`. Throws the reason of `signal`.
+   * Waits for a permit, and returns nothing if `timeoutMs` ends or `latest` comes first. The time up to the last
+   * completion of another attempt does not count, and is reported to `onPostponed`. Throws the reason of `signal`.
    */
-  async enter(
-    lane: Lane,
-    timeoutMs: number,
-    { signal, isBackground, onPostponed }: Pick<CallParameters, "signal" | "isBackground" | "onPostponed"> = {},
-  ): Promise<Permit | undefined> {
+  async enter(lane: Lane, timeoutMs: number, options: QueueOptions = {}): Promise<Permit | undefined> {
+    const { signal, isBackground, onPostponed, latest } = options;
     signal?.throwIfAborted();
     const permit = this.tryEnter(lane);
     if (permit || lane === "immediate") return permit;
     const queue = this.#queues[lane];
     const queuedAt = nowMs();
     const postponedMs = () => Math.max(0, this.#completedAt - queuedAt);
+    const restMs = () => Math.min(queuedAt + postponedMs() + timeoutMs, latest?.() ?? Infinity) - nowMs();
     this.#persistLater();
     return new Promise((resolve, reject) => {
       const end = (permit?: Permit) => {
@@ -106,12 +137,11 @@ export class CongestionWindow {
         resolve(permit);
       };
       const review = () => {
-        const restMs = queuedAt + postponedMs() + timeoutMs - nowMs();
-        if (restMs > 0) cancelTimer = after(restMs, review, isBackground);
+        if (restMs() > 0) cancelTimer = after(restMs(), review, isBackground);
         else end();
       };
       // This timer also keeps the process alive, because the permits ahead may have no open call.
-      let cancelTimer = after(timeoutMs, review, isBackground);
+      let cancelTimer = after(restMs(), review, isBackground);
       const stopListening = onAbort(signal, () => {
         reject(signal?.reason as Error);
         end();
@@ -120,60 +150,55 @@ export class CongestionWindow {
     });
   }
 
-  /** Frees the room of an attempt, and adjusts the window. Only the first call for a permit has an effect. */
-  leave(permit: Permit, feedback: Feedback, failure?: StatusError): void {
-    if (permit.hasLeft) return;
-    permit.hasLeft = true;
-    if (feedback === "prompt" || feedback === "delayed" || feedback === "late") {
-      this.failure = undefined;
-      this.#completedAt = nowMs();
-    } else if (feedback === "failure" || feedback === "timeout") {
-      this.failure = failure;
-    }
-    if (permit.generation === this.#generation) {
-      const inUse = this.#inUse;
-      this.#permits[permit.lane] -= 1;
-      // Urgent calls pass the node's queue, so they say nothing about the new work in it.
-      const hasPassed = (permit.lane === "cleanup" || permit.lane === "immediate") && this.#newWork > 0;
-      if (feedback !== "prompt" || !hasPassed) this.#adjust(feedback, inUse);
-    }
-    this.#admitQueued();
-  }
-
-  /** Restores the largest size. */
+  /** Leaves only the limits of the lanes. */
   open(): void {
-    this.#size = WINDOW_MAX;
+    this.#size = Infinity;
     this.#admitQueued();
   }
 
-  #adjust(feedback: Feedback, inUse: number): void {
-    if (feedback === "prompt") {
-      this.#size = Math.min(this.#size + 1, WINDOW_MAX);
-    } else if (feedback === "late" || feedback === "overloaded") {
-      this.#shrunkAt = nowMs();
-      // Only the part of the window that is in use has caused the queue.
-      this.#size = Math.max(Math.min(this.#size, 2 * inUse) - 0.5, WINDOW_MIN);
-    } else if (feedback === "timeout") {
-      this.#shrunkAt = nowMs();
-      if (this.#size === WINDOW_MIN) return;
-      this.#size = WINDOW_MIN;
-      // The other attempts in progress count as lost. At a dead node, they would delay the failover.
-      this.#permits = noPermits();
-      this.#generation += 1;
-    }
+  noteCompletion({ lane, generation }: Permit, tookMs: number, isCongested: boolean): void {
+    this.failure = undefined;
+    this.#completedAt = nowMs();
+    if (!isCongested) this.#fastestMs = Math.min(this.#fastestMs ?? tookMs, tookMs);
+    if (generation !== this.#generation) return;
+    const hasPassedNewWork = lane === "cleanup" || lane === "immediate";
+    if (isCongested && tookMs > (this.#fastestMs ?? 0) + QUEUEING_MS_MAX) this.#shrink();
+    else if (!isCongested || !hasPassedNewWork) this.#size = this.hasQueue ? this.#size + 1 : Infinity;
+  }
+
+  noteFailure({ generation }: Permit, tookMs: number, error: StatusError): void {
+    this.failure = error;
+    if (generation !== this.#generation) return;
+    if (!isTimeout(error) || tookMs < COLLAPSE_MS || this.#size === WINDOW_MIN) return this.#shrink();
+    // The other attempts in progress count as lost. At a dead node, they would delay the failover.
+    this.#size = WINDOW_MIN;
+    this.#permits = noPermits();
+    this.#generation += 1;
+    this.#admitQueued();
+  }
+
+  /** Frees the room of a permit that has left. */
+  vacate({ lane, generation }: Permit): void {
+    if (generation === this.#generation) this.#permits[lane] -= 1;
+    if (this.hasQueue) this.#admitQueued();
+  }
+
+  /** Starts from the part of the window that is in use, because only that has caused the queue. */
+  #shrink(): void {
+    this.#size = Math.max(Math.min(this.#size, 2 * this.#inUse) - 0.5, WINDOW_MIN);
   }
 
   #hasRoom(lane: Lane): boolean {
     const size = Math.floor(this.#size);
     if (lane === "immediate") return true;
-    if (lane === "cleanup") return this.#permits.cleanup < Math.min(size, ATTEMPTS_MAX);
-    return this.#inUse < size && this.#newWork < ATTEMPTS_MAX;
+    if (lane === "cleanup") return this.#permits.cleanup < Math.min(size, this.#limit);
+    return this.#inUse < size && this.#newWork < this.#limit;
   }
 
   #admit(lane: Lane): Permit {
     this.#permits[lane] += 1;
     if (lane !== "immediate") this.#admittedAt = nowMs();
-    return { lane, generation: this.#generation, isInOutage: this.failure !== undefined, hasLeft: false };
+    return new Permit(this, lane, this.#generation);
   }
 
   #admitFirst(lane: (typeof QUEUED_LANES)[number]): void {
@@ -196,4 +221,9 @@ export class CongestionWindow {
     };
     after(PERSIST_MS, persist, true);
   }
+}
+
+function isFailure(error: unknown): error is StatusError {
+  if (!(error instanceof StatusError)) return false;
+  return isOverloaded(error) || isTimeout(error) || (error.code === status.UNAVAILABLE && !isRecall(error));
 }

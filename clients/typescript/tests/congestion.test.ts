@@ -7,10 +7,11 @@ import { test, type TestContext } from "node:test";
 import { status } from "@grpc/grpc-js";
 
 import { Connection } from "../src/connection.js";
-import type { ClientOptions } from "../src/index.js";
+import type { CallFailedError, ClientOptions } from "../src/index.js";
 import { Node } from "../src/node.js";
-import { QueueingDelay } from "../src/queueing-delay.js";
-import { ATTEMPTS_MAX, CongestionWindow } from "../src/window.js";
+import { Retries } from "../src/retries.js";
+import { StatusError } from "../src/status.js";
+import { CongestionWindow, NEAR_LIMIT, WINDOW_MIN } from "../src/window.js";
 import { delayed, failure, fakeCluster, granted, noResponse, resourcesOf, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, runScript, stopped, until } from "./support.js";
 
@@ -22,20 +23,20 @@ const BOUNDED = { timeout: 100_000 };
 const LONG = { ttlMs: TTL_MS };
 const WAIT = { ttlMs: TTL_MS, waitMs: TTL_MS };
 const fromQueue = granted({ afterWait: true, leaseMs: 2000n });
+const IN_TOUCH = { inTouch: true };
 const nextTurn = () => new Promise(setImmediate);
 
 /** Returns the function that advances the clock, and fires the timers of attempts. */
 function virtualTime(t: TestContext): (ms: number) => void {
   const step = stopped(t, clock.monotonic);
   const timers = new Map<() => void, number>();
-  const { afterReading, measureStalls } = clock;
+  const { afterReading } = clock;
   const { CallMetadata } = metadata;
   t.after(() => {
-    Object.assign(clock, { afterReading, measureStalls });
+    Object.assign(clock, { afterReading });
     Object.assign(metadata, { CallMetadata });
   });
   clock.afterReading = (ms, action) => (timers.set(action, clock.nowMs() + ms), () => timers.delete(action));
-  clock.measureStalls = () => () => 0;
   // The fake nodes would apply a deadline in real time.
   metadata.CallMetadata = class extends CallMetadata {
     constructor(accessToken: string | undefined) {
@@ -55,7 +56,8 @@ async function virtualCluster(t: TestContext, size = 1, options: ClientOptions =
   const { send } = Connection.prototype;
   /* eslint-enable @typescript-eslint/unbound-method */
   const cluster = await fakeCluster(t, size, { singleCalls: true, followMembers: false, ...options });
-  const { client, nodes, node, inspect } = cluster;
+  const { client, nodes, node, inspect, nodeStatus } = cluster;
+  nodeStatus.usually = () => IN_TOUCH;
   Node.prototype.attempt = attempt;
   const advance = virtualTime(t);
   const sent: string[] = [];
@@ -81,11 +83,12 @@ async function virtualCluster(t: TestContext, size = 1, options: ClientOptions =
   const queue: (() => void)[] = [];
   return {
     ...cluster,
+    window,
     advance,
     settle,
     queue,
     sentCount: (method: string) => sent.filter((name) => name === method).length,
-    collapse: () => window.leave(window.tryEnter("immediate")!, "timeout"),
+    collapse: () => window.tryEnter("immediate")!.fail(1000, new StatusError("no response", status.DEADLINE_EXCEEDED)),
     /** Makes the responses of these methods wait in `queue`. */
     enqueue: (...methods: { usually: (request: never) => unknown }[]) => {
       for (const method of methods) {
@@ -113,12 +116,13 @@ async function virtualCluster(t: TestContext, size = 1, options: ClientOptions =
 }
 
 test("a burst at a slow node repeats no call, and the queue at the node shrinks", BOUNDED, async (t) => {
-  const { acquire, release, nodeStatus, enqueue, serve, holdTogether } = await virtualCluster(t);
-  enqueue(acquire, release, nodeStatus);
+  const { node, acquire, release, enqueue, serve, holdTogether } = await virtualCluster(t);
+  node.header.congested = true;
+  enqueue(acquire, release);
   const lengths = await serve(holdTogether(200), 8, 240);
-  assert.deepEqual([acquire.requests.length, release.requests.length, lengths[0]], [200, 200, ATTEMPTS_MAX]);
-  // At its largest size, the window would keep twice as many calls there, with the releases.
-  assert.ok(Math.max(...lengths.slice(30)) <= ATTEMPTS_MAX, lengths.join());
+  assert.deepEqual([acquire.requests.length, release.requests.length, lengths[0]], [200, 200, NEAR_LIMIT]);
+  // An open window would keep twice as many calls there, with the releases.
+  assert.ok(Math.max(...lengths.slice(30)) <= NEAR_LIMIT, lengths.join());
 });
 
 for (const isCollapsed of [false, true]) {
@@ -128,8 +132,8 @@ for (const isCollapsed of [false, true]) {
     const { acquire, release, enqueue, serve, collapse, holdTogether } = cluster;
     enqueue(acquire, release);
     if (isCollapsed) collapse();
-    const { length: rounds } = await serve(holdTogether(5 * ATTEMPTS_MAX), Infinity, 800);
-    assert.deepEqual([acquire.requests.length, release.requests.length], [5 * ATTEMPTS_MAX, 5 * ATTEMPTS_MAX]);
+    const { length: rounds } = await serve(holdTogether(5 * NEAR_LIMIT), Infinity, 800);
+    assert.deepEqual([acquire.requests.length, release.requests.length], [5 * NEAR_LIMIT, 5 * NEAR_LIMIT]);
     assert.ok(rounds >= 6 && rounds <= (isCollapsed ? 20 : 10), `${rounds} rounds`);
   });
 }
@@ -137,22 +141,22 @@ for (const isCollapsed of [false, true]) {
 for (const kind of ["waiters", "cancelled calls"]) {
   test(`${kind} keep their permits until the node has accepted them`, BOUNDED, async (t) => {
     const { client, acquire, withdraw, nodeStatus, advance, sentCount } = await virtualCluster(t);
-    const [answer, withdrawn] = [delayed({}), delayed({})];
+    const [answer, withdrawn] = [delayed(IN_TOUCH), delayed({})];
     acquire.usually = noResponse;
     nodeStatus.usually = answer.handler;
     withdraw.usually = withdrawn.handler;
     const [first, second] = [new AbortController(), new AbortController()];
     const start = ({ signal }: AbortController) =>
       client.acquire("a", { waitMs: kind === "waiters" ? TTL_MS : 0, signal });
-    const holds = Promise.allSettled([...Array.from({ length: ATTEMPTS_MAX }, () => start(first)), start(second)]);
-    await until(() => acquire.requests.length === ATTEMPTS_MAX);
+    const holds = Promise.allSettled([...Array.from({ length: NEAR_LIMIT }, () => start(first)), start(second)]);
+    await until(() => acquire.requests.length === NEAR_LIMIT);
     if (kind !== "waiters") first.abort();
     const asked = nodeStatus.requests.length;
-    advance(40);
+    advance(10);
     await until(() => nodeStatus.requests.length > asked);
-    assert.equal(sentCount("Acquire"), ATTEMPTS_MAX);
+    assert.equal(sentCount("Acquire"), NEAR_LIMIT);
     answer.respond();
-    await until(() => acquire.requests.length > ATTEMPTS_MAX);
+    await until(() => acquire.requests.length > NEAR_LIMIT);
     for (const cancellation of [first, second]) cancellation.abort();
     withdrawn.respond();
     await holds;
@@ -177,14 +181,14 @@ test("a collapsed window and slow disks cost none of 1,000 waiters its position 
   const holds = holdTogether(1000, WAIT);
   while (acquire.requests.length < 1000) {
     await settle(() => acquire.requests.length);
-    advance(40);
-    await clock.sleep(40);
+    advance(10);
+    await clock.sleep(10);
   }
   await settle(() => 1000);
 
   // The node freezes. After the timeout of one probe, the clock stands still, and no call completes.
   let probes = 0;
-  nodeStatus.usually = () => (nodeStatus.nodes.at(-1) === node ? ((probes += 1), noResponse()) : {});
+  nodeStatus.usually = () => (nodeStatus.nodes.at(-1) === node ? ((probes += 1), noResponse()) : IN_TOUCH);
   collapse();
   await until(() => probes);
   advance(500);
@@ -248,36 +252,160 @@ test("a late probe moves no waiter while its node completes calls", BOUNDED, asy
   await hold;
 });
 
-for (const delayMs of [0, 300]) {
-  test(`after a timeout, calls ${delayMs ? "return to a congested" : "avoid an idle"} leader`, BOUNDED, async (t) => {
-    const { client, node, inspect, nodeStatus, advance, settle } = await virtualCluster(t, 2);
-    const [answer, retry] = [delayed({}), delayed({})];
+for (const inTouch of [false, true]) {
+  const behaviour = inTouch ? "return to a leader that is only slow" : "avoid a leader that is cut off";
+  test(`after a timeout, calls ${behaviour}`, BOUNDED, async (t) => {
+    const { client, node, inspect, nodeStatus, settle } = await virtualCluster(t, 2);
+    const [answer, retry] = [delayed({ inTouch }), delayed({})];
     inspect.next.push(failure(status.DEADLINE_EXCEEDED), retry.handler);
     nodeStatus.next.push(answer.handler);
     const read = client.inspect("a");
     await until(() => inspect.nodes.length === 2);
-    advance(delayMs);
     answer.respond();
     await settle(() => 1);
     retry.respond();
     await read;
     await client.inspect("a");
-    assert.equal(inspect.nodes[2] === node, delayMs > 0);
+    assert.equal(inspect.nodes[2] === node, inTouch);
   });
 }
 
-test("while a node is congested, a silent connection gets more time before it is replaced", BOUNDED, async (t) => {
-  const { client, inspect, nodeStatus, advance } = await virtualCluster(t);
-  t.mock.getter(QueueingDelay.prototype, "timeoutMs", () => 2000);
-  const retirements = t.mock.method(Connection.prototype, "retire");
-  nodeStatus.usually = noResponse;
-  inspect.next.push(noResponse, noResponse);
-  const read = client.inspect("a").catch(() => {});
-  await until(() => inspect.nodes.length);
-  advance(2000);
-  assert.equal(retirements.mock.callCount(), 0);
-  await until(() => retirements.mock.callCount());
-  await Promise.all([client.close(), read]);
+test("a batch keeps its window if the disks turn slower than the timeout", BOUNDED, async (t) => {
+  const { client, inspect, enqueue, queue, advance, settle, serve } = await virtualCluster(t);
+  enqueue(inspect);
+  const reads = Promise.all(Array.from({ length: 3 * NEAR_LIMIT }, () => client.inspect("a")));
+  await until(() => queue.length === NEAR_LIMIT);
+  queue.length = 0;
+  advance(1000);
+  await until(() => queue.length === NEAR_LIMIT);
+  await settle(() => NEAR_LIMIT);
+  const { length: rounds } = await serve(reads, Infinity, 1200);
+  assert.ok(rounds <= 5, `${rounds} rounds`);
+});
+
+test("1,000 waiters delay a free lock by only 10 ms for each 64", BOUNDED, async (t) => {
+  const { client, acquire, advance, settle } = await virtualCluster(t);
+  acquire.usually = ({ resource }) => (resource === "busy" ? noResponse() : granted());
+  for (let n = 0; n < 1000; n++) client.acquire("busy", WAIT).catch(() => {});
+  const free = client.hold("free", WAIT, () => {});
+  for (let sent = NEAR_LIMIT; sent < 1000; sent += NEAR_LIMIT) {
+    await until(() => acquire.requests.length === sent);
+    await settle(() => sent);
+    advance(10);
+  }
+  await free;
+});
+
+test("waiters keep their permits for 500 ms at a node with a backlog", BOUNDED, async (t) => {
+  const { client, acquire, nodeStatus, advance, sentCount } = await virtualCluster(t);
+  acquire.usually = noResponse;
+  nodeStatus.usually = () => ({ ...IN_TOUCH, backlog: 100n });
+  for (let n = 0; n <= NEAR_LIMIT; n++) client.acquire("busy", WAIT).catch(() => {});
+  await until(() => acquire.requests.length === NEAR_LIMIT);
+  const asked = nodeStatus.requests.length;
+  advance(499);
+  await until(() => nodeStatus.requests.length > asked + 2);
+  assert.equal(sentCount("Acquire"), NEAR_LIMIT);
+  advance(1);
+  await until(() => acquire.requests.length > NEAR_LIMIT);
+});
+
+test("waiters postpone no timeout in an outage", BOUNDED, async (t) => {
+  const { client, acquire, nodeStatus, advance, settle, collapse } = await virtualCluster(t);
+  acquire.usually = noResponse;
+  nodeStatus.usually = () => ({ inTouch: false });
+  collapse();
+  for (let n = 0; n < 50; n++) client.acquire("busy", WAIT).catch(() => {});
+  const failed = assert.rejects(client.acquire("a", { timeoutMs: 300 }), { code: status.DEADLINE_EXCEEDED });
+  await until(() => acquire.requests.length === WINDOW_MIN);
+  const asked = nodeStatus.requests.length;
+  advance(200);
+  await until(() => nodeStatus.requests.length > asked);
+  await settle(() => WINDOW_MIN);
+  advance(100);
+  await failed;
+  assert.equal(acquire.requests.length, WINDOW_MIN);
+});
+
+test("a retry that has waited for the window uses the node that others have found", BOUNDED, async (t) => {
+  const { client, nodes, window, inspect, advance, collapse } = await virtualCluster(t, 3);
+  const other = delayed({});
+  inspect.next.push(other.handler);
+  const first = client.inspect("other");
+  await until(() => inspect.nodes.length === 1);
+  inspect.next.push(() => {
+    collapse();
+    for (let n = 0; n < WINDOW_MIN; n++) window.tryEnter("immediate");
+    return failure(status.UNAVAILABLE)();
+  });
+  const retried = client.inspect("a");
+  await until(() => window.hasQueue);
+  other.respond();
+  await first;
+  advance(1000);
+  await retried;
+  assert.deepEqual(
+    inspect.nodes.map((node) => nodes.indexOf(node)),
+    [0, 0, 0],
+  );
+});
+
+test("a scheduled job passes a batch", BOUNDED, async (t) => {
+  const { client, acquire, enqueue, serve, holdTogether } = await virtualCluster(t);
+  enqueue(acquire);
+  const batch = holdTogether(3 * NEAR_LIMIT);
+  await serve(Promise.all([batch, client.hold("job", { atLeastMs: TTL_MS }, () => {})]), Infinity, 100);
+  assert.equal(resourcesOf(acquire).indexOf("job"), NEAR_LIMIT);
+});
+
+for (const [atLeastMs, rounds] of [[100, 2] as const, [2000, 3] as const]) {
+  test(`a scheduled job is not sent after its timeout and its minimum of ${atLeastMs} ms`, BOUNDED, async (t) => {
+    const { client, acquire, enqueue, serve } = await virtualCluster(t);
+    enqueue(acquire);
+    collectWarnings(t);
+    const errors: CallFailedError[] = [];
+    const jobs = Array.from({ length: 4 * NEAR_LIMIT }, (_, n) =>
+      client
+        .acquire(`job/${n}`, { ...LONG, atLeastMs, timeoutMs: 1500 })
+        .catch((error: CallFailedError) => errors.push(error)),
+    );
+    await serve(Promise.all(jobs), Infinity, 800);
+    assert.deepEqual([acquire.requests.length, errors.length], [rounds * NEAR_LIMIT, (4 - rounds) * NEAR_LIMIT]);
+    for (const { message, isTemporary, canHaveHadEffect } of errors)
+      assert.deepEqual(
+        [message.endsWith("start fewer holds at once"), isTemporary, canHaveHadEffect],
+        [true, true, false],
+      );
+  });
+}
+
+test("a minimum limits neither an election nor the requests after a group's first grant", BOUNDED, async (t) => {
+  const { client, acquire, enqueue, serve, collapse } = await virtualCluster(t);
+  enqueue(acquire);
+  const options = { ...LONG, atLeastMs: 100, timeoutMs: 1000 };
+  const names = Array.from({ length: NEAR_LIMIT }, (_, n) => `job/${n}`);
+  collapse();
+  const group = client.holdAll(names, options, () => {});
+  const leader = client.elect("leader", options, () => {});
+  await serve(Promise.all([group, leader]), Infinity, 800);
+  assert.equal(acquire.requests.length, NEAR_LIMIT + 1);
+});
+
+test("a first batch succeeds although starting it takes longer than the timeout", BOUNDED, async (t) => {
+  const { client, acquire } = await fakeCluster(t);
+  const step = stopped(t, clock.monotonic);
+  const holds = Array.from({ length: 3 * NEAR_LIMIT }, (_, n) => client.hold(`job/${n}`, LONG, () => {}));
+  step(120_000);
+  await Promise.all(holds);
+  assert.equal(acquire.requests.length, 3 * NEAR_LIMIT);
+});
+
+test("only the calls that the window admits wait for the first contact", BOUNDED, async (t) => {
+  const { client, nodeStatus } = await fakeCluster(t);
+  const pauses = t.mock.method(Retries.prototype, "pause");
+  nodeStatus.next.push(failure(status.UNAVAILABLE));
+  await Promise.all(Array.from({ length: 10 * NEAR_LIMIT }, () => client.inspect("a")));
+  assert.equal(pauses.mock.callCount(), NEAR_LIMIT);
 });
 
 test("callers of a semaphore ask for small pages, and try different slots while calls are queued", async (t) => {
@@ -288,18 +416,7 @@ test("callers of a semaphore ask for small pages, and try different slots while 
   assert.equal(list.requests[0]?.pageSize, 100);
 });
 
-test("a blocked event loop is no congestion", (t) => {
-  const step = stopped(t, clock.monotonic);
-  const delay = new QueueingDelay();
-  const started = clock.nowMs();
-  delay.recordCall(started);
-  const endSample = clock.measureStalls();
-  step(600);
-  delay.recordStatus(started, endSample(), false);
-  assert.equal(delay.sample?.isCongested, false);
-});
-
-test("a measurement of the delay does not keep the process alive", BOUNDED, async (t) => {
+test("the Status after a timeout does not keep the process alive", BOUNDED, async (t) => {
   const { node, inspect, nodeStatus } = await fakeCluster(t);
   inspect.next.push(failure(status.DEADLINE_EXCEEDED));
   nodeStatus.usually = () => (inspect.requests.length > 0 ? noResponse() : {});

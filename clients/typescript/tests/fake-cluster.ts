@@ -71,6 +71,7 @@ class FakeNode {
     leader: { address: "" },
     nodeId: 0n,
     whyNoPart: "",
+    congested: false,
   };
   host = "127.0.0.1";
   address = "";

@@ -9,7 +9,6 @@ import { status } from "@grpc/grpc-js";
 import { Members } from "../src/members.js";
 import { Node } from "../src/node.js";
 import { ReconnectPause } from "../src/reconnect-pause.js";
-import { RETRIES_MAX, RetryBudget } from "../src/retry-budget.js";
 import { Router } from "../src/router.js";
 import { failure, fakeCluster, granted, noResponse, outcome, recall, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, steppable, stopped, until } from "./support.js";
@@ -63,17 +62,7 @@ async function slowCluster(t: TestContext) {
   };
 }
 
-/** Keeps the budget empty until the test sets `retries`. `looks` counts the tries to take one. */
-function emptyBudget(t: TestContext) {
-  const budget = { retries: 0, looks: 0 };
-  t.mock.method(RetryBudget.prototype, "tryTake", () => {
-    budget.looks += 1;
-    return budget.retries > 0 && budget.retries-- > 0;
-  });
-  return budget;
-}
-
-test("the timeout of new work is 1.5 times the latest duration, from 1 to 5 s, for 10 s", BOUNDED, async (t) => {
+test("the timeout of new work is twice the latest duration, from 1 to 5 s, for 10 s", BOUNDED, async (t) => {
   const { client, inspect, step, attemptsOf } = await slowCluster(t);
   for (const ms of [1000, 100, 4000, 4000]) {
     inspect.next.push(() => (step(ms), {}));
@@ -83,7 +72,7 @@ test("the timeout of new work is 1.5 times the latest duration, from 1 to 5 s, f
   await client.inspect("a");
   assert.deepEqual(
     attemptsOf("Inspect").map(({ timeoutMs }) => timeoutMs),
-    [1000, 1500, 1000, 5000, 1000],
+    [1000, 2000, 1000, 5000, 1000],
   );
 });
 
@@ -99,9 +88,9 @@ test(
     await client.inspect("a");
     const first = (method: string) => [attemptsOf(method)[0]?.timeoutMs, attemptsOf(method)[0]?.isNewWork];
     assert.deepEqual(["Renew", "Release", "Inspect"].map(first), [
-      [1350, false],
+      [1800, false],
       [2000, false],
-      [3000, true],
+      [4000, true],
     ]);
   },
 );
@@ -191,107 +180,11 @@ for (const completes of [true, false]) {
   });
 }
 
-test("the budget has 100 retries, and gains one for each completed call and five a second", (t) => {
-  const step = stopped(t, clock.monotonic);
-  const budget = new RetryBudget();
-  const takeAll = () => Array.from({ length: 2 * RETRIES_MAX }).filter(() => budget.tryTake()).length;
-  budget.onCompletion();
-  assert.equal(takeAll(), 100);
-  budget.onCompletion();
-  assert.equal(takeAll(), 1);
-  step(1000);
-  assert.equal(takeAll(), 5);
-  step(60_000);
-  assert.equal(takeAll(), 100);
-});
-
-test("a completed call refills the budget of its client", BOUNDED, async (t) => {
-  const { client } = await slowCluster(t);
-  const completions = t.mock.method(RetryBudget.prototype, "onCompletion");
-  await client.hold("a", () => {});
-  assert.equal(completions.mock.callCount(), 2);
-});
-
-for (const cause of ["a timeout", "OVERLOADED", "failing for a second"] as const) {
-  test(`after ${cause}, a retry of new work waits for the budget`, BOUNDED, async (t) => {
-    const { client, inspect, step, pauses } = await slowCluster(t);
-    const budget = emptyBudget(t);
-    const late = () => (step(1000), noLeader());
-    inspect.next.push({ "a timeout": timeout, OVERLOADED: overloaded, "failing for a second": late }[cause]);
-    const call = client.inspect("a");
-    await until(() => budget.looks >= 2);
-    assert.equal(inspect.nodes.length, 1);
-    assert.ok(pauses()[1]! >= 250 && pauses()[1]! <= 500);
-    budget.retries = 1;
-    await call;
-  });
-}
-
-test("a failover, claims, cleanup and the retries of a waiter need no budget", BOUNDED, async (t) => {
-  const { client, acquire, renew, release } = await slowCluster(t);
-  const budget = emptyBudget(t);
-  acquire.next.push(noLeader, noLeader, timeout, overloaded, () => granted({ replayed: true }));
-  for (const method of [renew, release]) method.next.push(timeout, overloaded);
-  await client.hold("a", WAIT, () => {});
-  assert.deepEqual([renew.requests.length, release.requests.length, budget.looks], [3, 3, 0]);
-});
-
-test("a waiting Acquire needs no budget in an outage", BOUNDED, async (t) => {
-  const { client, acquire, step } = await slowCluster(t);
-  const budget = Object.assign(emptyBudget(t), { retries: 2 });
-  acquire.next.push(() => (step(1000), noLeader()), noLeader);
-  await client.hold("a", WAIT, () => {});
-  assert.equal(budget.looks, 0);
-});
-
 test("a later discovery is no new work, because renewals may wait for it", BOUNDED, async (t) => {
   const { client, node, attemptsOf } = await slowCluster(t);
   node.header.clusterId = "f".repeat(32);
   await assert.rejects(client.inspect("a"), /different clusters/);
   assert.ok(attemptsOf("Status").some(({ isNewWork }) => isNewWork === false));
-});
-
-test("the renewal of a ticket needs no budget", BOUNDED, async (t) => {
-  const { client, renew } = await slowCluster(t);
-  const ticket = await client.hold("a", (lease) => client.detach(lease, TTL_MS));
-  const budget = Object.assign(emptyBudget(t), { retries: 2 });
-  renew.next.push(timeout, overloaded);
-  await client.renewTicket(ticket);
-  assert.equal(budget.looks, 0);
-});
-
-test("a waiting Acquire that has no position needs the budget", BOUNDED, async (t) => {
-  const { client, acquire } = await slowCluster(t);
-  const budget = Object.assign(emptyBudget(t), { retries: 1 });
-  acquire.next.push(overloaded);
-  await client.hold("a", WAIT, () => {});
-  assert.equal(budget.retries, 0);
-});
-
-test("with an empty budget, a call makes one attempt in its last second", BOUNDED, async (t) => {
-  const { client, inspect, step } = await slowCluster(t);
-  const budget = emptyBudget(t);
-  inspect.usually = overloaded;
-  const failed = assert.rejects(client.inspect("a"), { code: status.RESOURCE_EXHAUSTED, message: /within 60000 ms/ });
-  await until(() => budget.looks > 0);
-  step(TIMEOUT_MS - 1000);
-  await until(() => inspect.nodes.length === 2);
-  const { looks } = budget;
-  await until(() => budget.looks > looks + 1);
-  step(1000);
-  await failed;
-  assert.equal(inspect.nodes.length, 2);
-});
-
-test("calls that wait for the budget let others pass, and can be cancelled", BOUNDED, async (t) => {
-  const { client, inspect } = await slowCluster(t);
-  emptyBudget(t);
-  inspect.usually = overloaded;
-  const cancellation = new AbortController();
-  const calls = Array.from({ length: 64 }, () => assert.rejects(client.inspect("a", cancellation), /enough/));
-  await client.hold("b", () => {});
-  cancellation.abort(new Error("enough"));
-  await Promise.all(calls);
 });
 
 test("the pause between new connections doubles up to 16 to 32 s, and starts again after a minute", (t) => {
@@ -311,16 +204,14 @@ test("the pause between new connections doubles up to 16 to 32 s, and starts aga
 test("a recalled waiter repeats its request at once, at the same node, which has not failed", BOUNDED, async (t) => {
   const warnings = collectWarnings(t);
   const { client, acquire, release, step, route, pauses, searches } = await slowCluster(t);
-  const budget = emptyBudget(t);
   acquire.next.push(...Array.from({ length: 3 }, () => () => (step(4000), recall())));
   await client.hold("a", WAIT, () => {});
-  assert.deepEqual([route(acquire), route(release), searches(), budget.looks], [[0, 0, 0, 0], [0], 0, 0]);
+  assert.deepEqual([route(acquire), route(release), searches()], [[0, 0, 0, 0], [0], 0]);
   assert.deepEqual(
     acquire.requests.map(({ attempt }) => attempt),
     [1, 2, 3, 4],
   );
-  // The others are those of probes.
-  assert.deepEqual([pauses().filter((ms) => ms !== 500), warnings], [[], []]);
+  assert.deepEqual([pauses(), warnings], [[], []]);
 });
 
 test("recalls that come too early are repeated after growing pauses", BOUNDED, async (t) => {
@@ -329,10 +220,7 @@ test("recalls that come too early are repeated after growing pauses", BOUNDED, a
   acquire.next.push(recall, recall);
   await client.hold("a", WAIT, () => {});
   assert.deepEqual(route(acquire), [0, 0, 0]);
-  assert.deepEqual(
-    pauses().filter((ms) => ms !== 500),
-    [60, 120],
-  );
+  assert.deepEqual(pauses(), [60, 120]);
 });
 
 test("UNKNOWN_OUTCOME without retry_after_ms moves a waiter", BOUNDED, async (t) => {

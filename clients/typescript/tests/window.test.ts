@@ -3,12 +3,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { status } from "@grpc/grpc-js";
+
 import { monotonic } from "../src/clock.js";
+import { StatusError } from "../src/status.js";
 import type { Lane } from "../src/transport.js";
-import { ATTEMPTS_MAX, CongestionWindow, WINDOW_MIN, type Permit } from "../src/window.js";
-import { runScript, stopped } from "./support.js";
+import { CongestionWindow, FAR_LIMIT, NEAR_LIMIT, WINDOW_MIN, type Permit } from "../src/window.js";
+import { runScript, stopped, until } from "./support.js";
 
 const HOUR_MS = 3_600_000;
+const TIMEOUT = new StatusError("no response", status.DEADLINE_EXCEEDED);
 
 /** Takes all permits that a lane has room for. */
 function fill(window: CongestionWindow, lane: Lane = "new"): Permit[] {
@@ -19,31 +23,71 @@ function fill(window: CongestionWindow, lane: Lane = "new"): Permit[] {
 
 function collapsedWindow(): CongestionWindow {
   const window = new CongestionWindow();
-  window.leave(window.tryEnter("new")!, "timeout");
+  window.tryEnter("new")!.fail(1000, TIMEOUT);
   return window;
 }
 
 test("a new window needs no slow start, and cleanup has its own room", () => {
   const window = new CongestionWindow();
-  assert.deepEqual([fill(window).length, fill(window, "cleanup").length], [ATTEMPTS_MAX, ATTEMPTS_MAX]);
+  assert.deepEqual([fill(window).length, fill(window, "cleanup").length], [NEAR_LIMIT, NEAR_LIMIT]);
 });
 
-test("after a collapse, the permits in use no longer count, and the window doubles in each round", (t) => {
+test("the limit grows with the fastest completion that was not congested", () => {
+  const limitAfter = (tookMs: number, isCongested = false) => {
+    const window = new CongestionWindow();
+    window.tryEnter("new")!.complete(tookMs, isCongested);
+    return fill(window).length;
+  };
+  const limits = [limitAfter(19), limitAfter(40), limitAfter(500), limitAfter(400, true)];
+  assert.deepEqual(limits, [NEAR_LIMIT, 4 * NEAR_LIMIT, FAR_LIMIT, NEAR_LIMIT]);
+});
+
+test("after a collapse, the permits in use no longer count, and the window doubles in each round", async (t) => {
   stopped(t, monotonic);
   const window = new CongestionWindow();
-  window.leave(fill(window)[0]!, "timeout");
-  const round = () => fill(window).map((permit) => window.leave(permit, "prompt")).length;
-  assert.deepEqual([round(), round(), round()], [4, 8, 16]);
+  fill(window)[0]!.fail(1000, TIMEOUT);
+  const admitted: Permit[] = [];
+  for (let n = 0; n < 60; n++) void window.enter("new", HOUR_MS, { isBackground: true }).then((p) => admitted.push(p!));
+  for (const size of [4, 8, 16]) {
+    await new Promise(setImmediate);
+    assert.equal(admitted.length, size);
+    for (const permit of admitted.splice(0)) permit.complete(1, false);
+  }
 });
 
-test("a collapse ends after 10 s without a queue", (t) => {
+test("one stall does not slow a distant client's next burst", () => {
+  const window = collapsedWindow();
+  window.tryEnter("begun")!.complete(200, false);
+  assert.equal(fill(window).length, FAR_LIMIT);
+});
+
+test("prompt cleanup at a congested node does not grow the window", () => {
+  const window = collapsedWindow();
+  window.tryEnter("cleanup")!.complete(1, true);
+  assert.equal(fill(window).length, WINDOW_MIN);
+});
+
+test("a quiet client forgets an outage after 10 s", (t) => {
   const step = stopped(t, monotonic);
   const window = collapsedWindow();
   step(9999);
-  assert.equal(fill(window).length, WINDOW_MIN);
-  step(1);
-  assert.equal(fill(window).length, ATTEMPTS_MAX - WINDOW_MIN);
+  assert.deepEqual([fill(window).length, window.isInOutage], [WINDOW_MIN, true]);
+  step(10_000);
+  assert.deepEqual([fill(window).length, window.isInOutage], [NEAR_LIMIT - WINDOW_MIN, false]);
 });
+
+for (const error of [
+  new StatusError("refused", status.UNAVAILABLE),
+  new StatusError("overloaded", status.RESOURCE_EXHAUSTED, { reason: "OVERLOADED", retry_after_ms: "100" }),
+]) {
+  test(`an attempt that is ${error.message} shrinks the window, and keeps its room for a while`, async (t) => {
+    stopped(t, monotonic);
+    const window = new CongestionWindow();
+    window.tryEnter("new")!.fail(1, error);
+    assert.deepEqual([fill(window).length, window.isInOutage], [WINDOW_MIN - 1, error.message === "refused"]);
+    await until(() => window.tryEnter("new"));
+  });
+}
 
 test("cleanup goes first, and then work that has begun", async (t) => {
   stopped(t, monotonic);
@@ -53,10 +97,10 @@ test("cleanup goes first, and then work that has begun", async (t) => {
   const entries = (["new", "begun", "cleanup", "immediate"] as const).map(async (lane) => {
     const permit = await window.enter(lane, HOUR_MS);
     order.push(lane);
-    window.leave(permit!, "none");
+    permit!.free();
   });
   await entries[3];
-  for (const permit of permits.reverse()) window.leave(permit, "none");
+  for (const permit of permits.reverse()) permit.free();
   await Promise.all(entries);
   assert.deepEqual(order, ["immediate", "cleanup", "begun", "new"]);
 });
