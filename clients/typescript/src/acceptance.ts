@@ -1,6 +1,4 @@
-import type { Asker } from "./asker.js";
 import { after, nowMs } from "./clock.js";
-import type { Connection } from "./connection.js";
 import type { StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import type { Permit } from "./window.js";
 
@@ -13,20 +11,26 @@ const BACKLOG_ACCEPT_MS = 500;
 /** The same at any node. */
 const ACCEPT_MS_MAX = 2000;
 
+interface UnacceptedRequest {
+  permit: Permit;
+  /** By `nowMs`. */
+  started: number;
+  /** Calls Status on its connection. */
+  ask: () => void;
+}
+
 /**
  * The requests on one connection that may get no response for long: waiters, and those whose callers have left. Each
  * keeps its permit until the node has accepted it, which means that it has begun to process it.
  */
 export class Acceptance {
-  /** A check is due unless it is empty. The times are by `nowMs`. */
-  #unaccepted: { permit: Permit; started: number }[] = [];
+  /** A check is due unless it is empty. */
+  #unaccepted: UnacceptedRequest[] = [];
   /** The earliest time to ask about them. */
   #askAt = -Infinity;
 
-  constructor(private readonly connection: Connection) {}
-
-  add(permit: Permit, started: number, asker: Asker): void {
-    if (this.#unaccepted.push({ permit, started }) === 1) this.#checkLater(asker);
+  add(request: UnacceptedRequest): void {
+    if (this.#unaccepted.push(request) === 1) this.#checkLater();
   }
 
   /** Frees the permits of the requests that were sent before a Status, if the node has accepted them. */
@@ -43,19 +47,19 @@ export class Acceptance {
     }
   }
 
-  #checkLater(asker: Asker): void {
-    after(ACCEPT_INTERVAL_MS, () => this.#check(asker), true);
+  #checkLater(): void {
+    after(ACCEPT_INTERVAL_MS, () => this.#check(), true);
   }
 
   /** Asks the node while other calls need the permits. Otherwise the probes of the waiters suffice. */
-  #check(asker: Asker): void {
+  #check(): void {
     const now = nowMs();
     for (const { permit, started } of this.#unaccepted) if (now - started >= ACCEPT_MS_MAX) permit.free();
     this.#unaccepted = this.#unaccepted.filter(({ permit }) => !permit.hasLeft);
     const [oldest] = this.#unaccepted;
     if (!oldest) return;
     const isDue = now >= Math.max(this.#askAt, oldest.started + ACCEPT_INTERVAL_MS);
-    if (isDue && oldest.permit.window.hasQueue) asker.ask(this.connection);
-    this.#checkLater(asker);
+    if (isDue && oldest.permit.window.hasQueue) oldest.ask();
+    this.#checkLater();
   }
 }

@@ -40,21 +40,19 @@ export class Attempt implements AttemptObserver {
   ) {}
 
   onSent(connection: Connection): void {
-    const { asker } = this.context;
     this.connection = connection;
-    asker.ref();
-    if (this.permit && this.call.waitMs > 0) connection.acceptance.add(this.permit, this.started, asker);
+    this.context.asker.ref();
+    if (this.call.waitMs > 0) this.#awaitAcceptance(connection);
   }
 
   onEnd(connection: Connection, error?: Error): void {
     const { permit, started } = this;
-    const { asker } = this.context;
-    asker.unref();
+    this.context.asker.unref();
     if (!error) {
       permit?.complete(nowMs() - started, connection.isCongested);
     } else if (this.call.signal?.aborted) {
       // The node still has the request. Callers with short deadlines would otherwise have no limit.
-      if (permit && this.call.waitMs === 0) connection.acceptance.add(permit, started, asker);
+      if (this.call.waitMs === 0) this.#awaitAcceptance(connection);
     } else if (isTimeout(error) && connection.progress.isCompleting(started)) {
       permit?.free();
     } else {
@@ -63,19 +61,26 @@ export class Attempt implements AttemptObserver {
     }
   }
 
+  #awaitAcceptance(connection: Connection): void {
+    const { permit, started } = this;
+    if (permit) connection.acceptance.add({ permit, started, ask: () => this.context.asker.ask(connection) });
+  }
+
   /**
-   * Takes back the effects of a timeout if the node turns out to work. Calls through its followers would make a leader
-   * slower. If the node even has CPU time to spare, commits are slow, and need a large window.
+   * Finds out why a node was silent. A congested leader gets its calls back, because calls through its followers would
+   * make it slower. A node with CPU time to spare may be stuck, or have slow commits, which need a large window.
    */
   #askWhetherSlow(connection: Connection): void {
     const { asker, latency, window } = this.context;
     const timedOutAt = nowMs();
     asker.ask(connection, ({ header, inTouch }) => {
       if (!inTouch) return;
-      this.node!.failedAt = -Infinity;
-      if (header?.congested || nowMs() - timedOutAt >= PROMPT_MS) return;
-      if (this.call.waitMs === 0) latency.note(timedOutAt - this.started);
-      window.open();
+      if (header?.congested || nowMs() - timedOutAt >= PROMPT_MS) {
+        this.node!.failedAt = -Infinity;
+      } else {
+        if (this.call.waitMs === 0) latency.note(timedOutAt - this.started);
+        window.open();
+      }
     });
   }
 }

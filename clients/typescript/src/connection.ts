@@ -16,7 +16,6 @@ import { CallMetadata, leaveBaggageBehind } from "./metadata.js";
 import type { Operation } from "./pipeline.js";
 import { Pipelines, type StreamPause } from "./pipelines.js";
 import { isCompletion, Progress } from "./progress.js";
-import type { ReconnectPause } from "./reconnect-pause.js";
 import { isNodeAtLimit, isRecall, isRetryable, isTimeout, StatusError } from "./status.js";
 import type { CallParameters, Method } from "./transport.js";
 
@@ -36,12 +35,6 @@ export interface AttemptObserver {
   onEnd(connection: Connection, error?: Error): void;
 }
 
-/** What the connections to one node share. */
-export interface NodeState {
-  streamPause: StreamPause;
-  reconnectPause: ReconnectPause;
-}
-
 export interface SendOptions<Response> extends Pick<CallParameters<Response>, "signal" | "isBackground" | "onMessage"> {
   /** How long the node may be silent. */
   timeoutMs: number;
@@ -50,7 +43,7 @@ export interface SendOptions<Response> extends Pick<CallParameters<Response>, "s
   observer?: AttemptObserver;
   /** Lets an Acquire or a Release use a `Pipeline`. */
   mayStream?: boolean;
-  /** Set if no lease or position in a queue depends on the call. Its timeouts replace the connection less often. */
+  /** Set if no lease or position in a queue depends on the call. */
   isNewWork?: boolean;
 }
 
@@ -67,7 +60,7 @@ export class Connection {
   isCongested = false;
   isLeader = false;
   readonly progress = new Progress();
-  readonly acceptance: Acceptance = new Acceptance(this);
+  readonly acceptance = new Acceptance();
   readonly #client: Client;
   readonly #pipelines: Pipelines;
   /** The function that fails each open call. */
@@ -91,11 +84,11 @@ export class Connection {
     security: ChannelCredentials,
     options: ChannelOptions,
     private readonly accessToken: string | undefined,
-    private readonly node: NodeState,
+    streamPause: StreamPause,
   ) {
     const target = `${address.startsWith("[") ? "ipv6" : "ipv4"}:${address}`;
     this.#client = new Client(target, security, { ...options, interceptors: [leaveBaggageBehind] });
-    this.#pipelines = new Pipelines(label, node.streamPause, () => {
+    this.#pipelines = new Pipelines(label, streamPause, () => {
       const { path, encode, decode } = this.#codec(Issuer.method.pipeline);
       return this.#client.makeBidiStreamRequest(path, encode, decode, new CallMetadata(accessToken));
     });
@@ -203,7 +196,7 @@ export class Connection {
       const timeOut = () => {
         if (this.#wasReady) {
           // A NAT may have forgotten the connection.
-          if (this.#received === received) this.#suspect(isNewWork);
+          if (this.#received === received) this.isRetired = true;
         } else if (isBackground && !(isNewWork && this.#hadForegroundCall)) {
           // A handshake keeps the process alive, which cleanup must not do. A Status leaves that of other calls alone.
           this.isRetired = true;
@@ -237,10 +230,8 @@ export class Connection {
   }
 
   /** A handshake in progress continues, because the node may only be slow. */
-  retireIfSilentSince(sinceMs: number, isNewWork: boolean): void {
-    const isSilent = this.#wasReady && !this.isRetired && this.#receivedAt < sinceMs;
-    if (isSilent) this.#suspect(isNewWork);
-    if (isSilent && this.isRetired) this.retire();
+  retireIfSilentSince(sinceMs: number): void {
+    if (this.#wasReady && !this.isRetired && this.#receivedAt < sinceMs) this.retire();
   }
 
   /** Also fails the open calls, which grpc-js would leave running. */
@@ -277,11 +268,6 @@ export class Connection {
   /** Behind a load balancer, other nodes complete calls while that of the waiter is frozen. */
   #probeExpiry(started: number): number {
     return this.progress.isCompleting(started) && !this.isBalanced ? Infinity : started;
-  }
-
-  /** Gives up a silent connection, unless new work has just replaced one. */
-  #suspect(isNewWork: boolean): void {
-    this.isRetired ||= this.node.reconnectPause.tryReplace(isNewWork);
   }
 
   #noteHeader(header: ResponseHeader | undefined): void {

@@ -5,12 +5,11 @@ import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/prot
 import { ChannelCredentials, status, type ChannelOptions } from "@grpc/grpc-js";
 
 import { abortable, after, nowMs } from "./clock.js";
-import { checkNextTick, Connection, isNextTickFake, type NodeState, type SendOptions } from "./connection.js";
+import { checkNextTick, Connection, isNextTickFake, type SendOptions } from "./connection.js";
 import type { Credentials } from "./credentials.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { StreamPause } from "./pipelines.js";
 import { SLOW_TIMEOUT_MS_MAX, URGENT_TIMEOUT_MS_MAX } from "./progress.js";
-import { ReconnectPause } from "./reconnect-pause.js";
 import { isRetryable, OldCredentialsError, StatusError, withEffect } from "./status.js";
 import type { Method } from "./transport.js";
 
@@ -65,7 +64,7 @@ export class Node {
   closed = false;
   /** For messages. */
   readonly label: string;
-  readonly #state: NodeState = { streamPause: new StreamPause(), reconnectPause: new ReconnectPause() };
+  readonly #streamPause = new StreamPause();
   #foreignRetiredAt = -Infinity;
   /** The last is the newest. The others are retired, but may still have calls. */
   #connections: Connection[] = [];
@@ -117,8 +116,8 @@ export class Node {
     return this.#connections.some(({ progress }) => progress.isCompleting());
   }
 
-  retireIfSilentSince(sinceMs: number, isNewWork: boolean): void {
-    this.#connections.at(-1)?.retireIfSilentSince(sinceMs, isNewWork);
+  retireIfSilentSince(sinceMs: number): void {
+    this.#connections.at(-1)?.retireIfSilentSince(sinceMs);
   }
 
   /** A corrected proxy or load balancer sends only new connections to the required cluster. */
@@ -153,7 +152,7 @@ export class Node {
           checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
         })
       : ChannelCredentials.createInsecure();
-    return new Connection(this.label, address, security, options, accessToken, this.#state);
+    return new Connection(this.label, address, security, options, accessToken, this.#streamPause);
   }
 
   #closedError(wasSent: boolean): StatusError {

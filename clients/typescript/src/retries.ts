@@ -165,7 +165,7 @@ export class Retries {
     const timedOut = isTimeout(error) || nowMs() - started > timeoutMs / 2;
     // A NAT forgets all connections, and a timeout at each of five nodes can outlast a lease.
     if (isTimeout(error) && !connection?.progress.isCompleting(started) && ++this.#timeouts === 2)
-      for (const each of this.context.router.nodes) each.retireIfSilentSince(begun, this.isNewWork);
+      for (const each of this.context.router.nodes) each.retireIfSilentSince(begun);
     // For a call that stays at its node, each attempt is a round.
     const nodes = node && node === this.#retryAt ? [node] : this.context.router.nodesOf(this.#backoff.round);
     const backoffMs = this.#backoff.next(node ? [node] : nodes, timedOut, nodes);

@@ -252,21 +252,25 @@ test("a late probe moves no waiter while its node completes calls", BOUNDED, asy
   await hold;
 });
 
-for (const inTouch of [false, true]) {
-  const behaviour = inTouch ? "return to a leader that is only slow" : "avoid a leader that is cut off";
+for (const [behaviour, inTouch, delayMs] of [
+  ["avoid a leader that is cut off", false, 500],
+  ["avoid a leader that is prompt only with its status", true, 0],
+  ["return to a leader that is only slow", true, 500],
+] as const) {
   test(`after a timeout, calls ${behaviour}`, BOUNDED, async (t) => {
-    const { client, node, inspect, nodeStatus, settle } = await virtualCluster(t, 2);
+    const { client, node, inspect, nodeStatus, advance, settle } = await virtualCluster(t, 2);
     const [answer, retry] = [delayed({ inTouch }), delayed({})];
     inspect.next.push(failure(status.DEADLINE_EXCEEDED), retry.handler);
     nodeStatus.next.push(answer.handler);
     const read = client.inspect("a");
     await until(() => inspect.nodes.length === 2);
+    advance(delayMs);
     answer.respond();
     await settle(() => 1);
     retry.respond();
     await read;
     await client.inspect("a");
-    assert.equal(inspect.nodes[2] === node, inTouch);
+    assert.equal(inspect.nodes[2] === node, inTouch && delayMs > 0);
   });
 }
 

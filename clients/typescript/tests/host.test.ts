@@ -60,21 +60,6 @@ test("a timeout on a forgotten connection leads to a new one", BOUNDED, async (t
   assert.equal(sockets.length, 2);
 });
 
-test("timeouts of new work replace a connection only after a pause, and others at once", BOUNDED, async (t) => {
-  const { sockets, send, ask, inspect } = await proxied(t);
-  const step = stopped(t, monotonic);
-  inspect.usually = noResponse;
-  const socketsAfterTimeout = async (isNewWork: boolean) => {
-    await assert.rejects(send(Issuer.method.inspect, {}, { timeoutMs: 20, isNewWork }));
-    await ask(TTL_MS);
-    return sockets.length;
-  };
-  await ask(TTL_MS);
-  assert.deepEqual([await socketsAfterTimeout(true), await socketsAfterTimeout(true)], [2, 2]);
-  step(2000);
-  assert.deepEqual([await socketsAfterTimeout(true), await socketsAfterTimeout(false)], [3, 4]);
-});
-
 test("a request for the members does not end the handshake of other calls", BOUNDED, async (t) => {
   const { address } = await listen(t, () => {});
   const endpoint = new Node(address, address, { tls: createSecureContext() });
@@ -136,7 +121,9 @@ test("a node that is frozen in the TLS handshake does not keep the process alive
 for (const answers of [true, false]) {
   test(`the time behind a burst ${answers ? "does not count" : "counts in an outage"}`, BOUNDED, async (t) => {
     const { client, inspect, acquire } = await fakeCluster(t);
-    const step = steppable(t, monotonic);
+    const step = stopped(t, monotonic);
+    await client.inspect("a");
+    inspect.requests.length = 0;
     let respond = () => {};
     const response = new Promise<void>((resolve) => (respond = resolve));
     inspect.usually = () => response.then(answers ? () => ({}) : failure(status.UNAVAILABLE));
@@ -152,8 +139,10 @@ for (const answers of [true, false]) {
 }
 
 test("a burst of waiters starts over many turns of the event loop, and may share a signal", async (t) => {
-  const { client, acquire } = await fakeCluster(t);
+  const { client, acquire, nodeStatus } = await fakeCluster(t);
+  const step = stopped(t, monotonic);
   await client.inspect("a");
+  nodeStatus.usually = () => ({ inTouch: true });
   const warnings = collectWarnings(t);
   acquire.usually = noResponse;
   const attempts = t.mock.method(Node.prototype, "attempt");
@@ -162,7 +151,7 @@ test("a burst of waiters starts over many turns of the event loop, and may share
   const holds = Promise.allSettled(Array.from({ length: 200 }, () => client.acquire("a", options)));
   await new Promise((resolve) => process.nextTick(resolve));
   assert.equal(attempts.mock.callCount(), 64);
-  await until(() => acquire.requests.length === 200);
+  await until(() => (step(1), acquire.requests.length === 200));
   cancellation.abort();
   await holds;
   assert.deepEqual(warnings, []);

@@ -34,13 +34,16 @@ function stopTime(t: TestContext) {
   const step = stopped(t, monotonic);
   const timers = new Map<() => void, number>();
   const held =
-    (real: typeof after): typeof after =>
+    (real: typeof after, heldMs: number[]): typeof after =>
     (ms, action, isBackground) => {
-      if (![IDLE_MS, 500, 1000, 5000].includes(ms)) return real(ms, action, isBackground);
+      if (!heldMs.includes(ms)) return real(ms, action, isBackground);
       timers.set(action, ms);
       return () => timers.delete(action);
     };
-  Object.assign(clock, { after: held(after), afterReading: held(afterReading) });
+  Object.assign(clock, {
+    after: held(after, [IDLE_MS, 1000, 5000]),
+    afterReading: held(afterReading, [500, 1000, 5000]),
+  });
   t.after(() => Object.assign(clock, { after, afterReading }));
   const fire = (ms: number) => {
     for (const [action, dueMs] of [...timers]) if (dueMs === ms && timers.delete(action)) action();
@@ -280,21 +283,6 @@ for (const isStuck of [false, true]) {
     await late;
     fire(1000);
     assert.equal(retirements.mock.callCount(), Number(isStuck));
-  });
-}
-
-for (const isExcused of [true, false]) {
-  test(`a slow completion ${isExcused ? "keeps node and stream" : "excuses no later timeout"}`, BOUNDED, async (t) => {
-    const { hold, open, step, acquire, release } = await stoppedCluster(t);
-    await open();
-    const retirements = t.mock.method(StreamPause.prototype, "start");
-    const failures = t.mock.method(Router.prototype, "avoid");
-    release.next.push(() => (step(300), {}));
-    await hold();
-    step(isExcused ? 1000 : 1201);
-    acquire.next.push(failure(status.DEADLINE_EXCEEDED));
-    await hold();
-    assert.deepEqual([failures.mock.callCount(), retirements.mock.callCount()], isExcused ? [0, 0] : [1, 1]);
   });
 }
 

@@ -8,7 +8,6 @@ import { status } from "@grpc/grpc-js";
 
 import { Members } from "../src/members.js";
 import { Node } from "../src/node.js";
-import { ReconnectPause } from "../src/reconnect-pause.js";
 import { Router } from "../src/router.js";
 import { failure, fakeCluster, granted, noResponse, outcome, recall, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, steppable, stopped, until } from "./support.js";
@@ -185,20 +184,6 @@ test("a later discovery is no new work, because renewals may wait for it", BOUND
   node.header.clusterId = "f".repeat(32);
   await assert.rejects(client.inspect("a"), /different clusters/);
   assert.ok(attemptsOf("Status").some(({ isNewWork }) => isNewWork === false));
-});
-
-test("the pause between new connections doubles up to 16 to 32 s, and starts again after a minute", (t) => {
-  const step = stopped(t, clock.monotonic);
-  t.mock.method(Math, "random", () => 0.5);
-  const pause = new ReconnectPause();
-  const nextMs = () => {
-    let ms = 0;
-    for (; !pause.tryReplace(true); ms += 500) step(500);
-    return ms;
-  };
-  assert.deepEqual(Array.from({ length: 7 }, nextMs), [0, 1500, 3000, 6000, 12_000, 24_000, 24_000]);
-  step(60_001);
-  assert.deepEqual([nextMs(), nextMs()], [0, 1500]);
 });
 
 test("a recalled waiter repeats its request at once, at the same node, which has not failed", BOUNDED, async (t) => {
