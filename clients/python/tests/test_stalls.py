@@ -198,6 +198,40 @@ def test_timer_leaves_the_gil_to_busy_renewals_after_a_stall(
     simulation.run(stall())
 
 
+async def rest_after_stall(simulation: Simulation, seconds: float) -> Grant:
+    """Stalls beside threads that have just renewed, and whose next calls hang."""
+    renewer = simulation.services.renewer
+    threads = renewer._stall_renewer
+    threads.is_busy, threads._loop, threads._running = True, asyncio.get_running_loop(), {0, 1}
+    renewer.add(grant := Grant(Fence(token=1, resource="r"), "holder", _clock.now(), 30_000))
+    await simulation.stall(after=0, seconds=seconds)
+    await _clock.sleep(0.01)
+    return grant
+
+
+@pytest.mark.parametrize(("stall", "latest"), [(16, 20.1), (24, 24.2)])
+def test_rest_leaves_time_for_a_failover(
+    simulation: Simulation, stall: float, latest: float
+) -> None:
+    async def hold() -> None:
+        grant = await rest_after_stall(simulation, stall)
+        await _clock.sleep(31 - stall)
+        assert not grant.loss()
+        assert simulation.exchanges["Renew"][0].at < latest
+
+    simulation.run(hold())
+
+
+def test_rest_is_no_stall_for_the_message_of_a_loss(simulation: Simulation) -> None:
+    async def hold() -> None:
+        grant = await rest_after_stall(simulation, 1)
+        for seconds in (14, 1.05):  # during the rest, and after it
+            await _clock.sleep(seconds)
+            assert grant.stalled_for(_clock.now()) == pytest.approx(0.9)
+
+    simulation.run(hold())
+
+
 def test_stall_does_not_discard_a_response_that_has_arrived(
     cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -21,6 +21,8 @@ from .v1 import issuer_pb2 as pb
 _TICK_MAX = 0.1
 # The longest rest of the timer beside the threads that renew after stalls, as a share of the TTL.
 _REST_SHARE = 0.5
+# The share that a rest leaves for ordinary renewals, in case those threads call a frozen node.
+_FAILOVER_SHARE = 1 / 3
 
 
 class Renewer:
@@ -30,7 +32,9 @@ class Renewer:
         self._grants: dict[Grant, asyncio.Task[None] | None] = {}
         self._by_resource: dict[str, Grant] = {}
         self._timer: asyncio.TimerHandle | None = None
+        # A rest can hide stalls, so the threads take it for one. The message of a loss does not.
         self._stalls = Stalls(_TICK_MAX)
+        self._proven_stalls = Stalls(_TICK_MAX)
         self._stall_renewer = StallRenewer(
             calls, self._stalls, lambda: list(self._grants.copy()), self.resume
         )
@@ -39,7 +43,8 @@ class Renewer:
         now = _clock.now()
         if not self._grants:
             self._stalls.restart(now)
-        grant.stalls = self._stalls
+            self._proven_stalls.restart(now)
+        grant.stalls = self._proven_stalls
         self._grants[grant] = None
         self._by_resource[grant.fence.resource] = grant
         self._tick_within(_until_renewal(grant, now))
@@ -73,7 +78,13 @@ class Renewer:
 
     def _rest(self, delay: float) -> None:
         """Leaves the GIL to the threads that renew after stalls."""
-        delay = min([delay, *(grant.ttl * _REST_SHARE for grant in self._grants)])
+        now = _clock.now()
+        longest = min(_longest_rest(grant, now) for grant in self._grants)
+        if min(delay, longest) <= _TICK_MAX:
+            self._tick_within(delay)
+            return
+        delay = min(delay, longest)
+        self._proven_stalls.excuse(delay - _TICK_MAX)
         sooner, self._timer = self._timer, asyncio.get_running_loop().call_later(delay, self._tick)
         if sooner:
             sooner.cancel()
@@ -84,6 +95,7 @@ class Renewer:
             return
         self._tick_within(_TICK_MAX)
         now, delay = _clock.now(), math.inf
+        self._proven_stalls.record_tick(now)
         # Ordinary renewals would only compete with the other threads for the GIL.
         is_relieved = self._stalls.record_tick(now) and self._stall_renewer.on_stall()
         due_by_ttl = defaultdict(list)
@@ -168,6 +180,10 @@ class Renewer:
                 self.add(grant)
             else:
                 self.remove(grant)
+
+
+def _longest_rest(grant: Grant, now: _clock.Instant) -> float:
+    return min(grant.ttl * _REST_SHARE, grant.remaining(now) - grant.ttl * _FAILOVER_SHARE)
 
 
 def _until_renewal(grant: Grant, now: _clock.Instant) -> float:

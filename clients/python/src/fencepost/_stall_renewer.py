@@ -148,8 +148,8 @@ class StallRenewer:
 
     def _due(self) -> list[Grant]:
         """Returns the leases that need a renewal, the most urgent first."""
-        now = _clock.now()
-        due = [g for g in self._grants() if g.stalled_for(now) >= g.ttl * _STALL_SHARE]
+        now, stalls = _clock.now(), self._stalls
+        due = [g for g in self._grants() if stalls.since(g.sent, now) >= g.ttl * _STALL_SHARE]
         return sorted((g for g in due if g.is_renewable()), key=lambda grant: grant.remaining(now))
 
     def _await_stall(self) -> bool:

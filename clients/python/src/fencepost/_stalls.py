@@ -30,6 +30,11 @@ class Stalls:
         """Records the start of the timer. The time in which it was off is no stall."""
         self._last = now, self._last[1]
 
+    def excuse(self, seconds: float) -> None:
+        """Records that the next tick is meant to come so much later."""
+        (monotonic, wall), total = self._last
+        self._last = _clock.Instant(monotonic + seconds, wall + seconds), total
+
     def record_tick(self, now: _clock.Instant) -> bool:
         """Returns whether a stall has just ended."""
         ticked, total = self._last
