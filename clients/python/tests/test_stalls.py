@@ -14,13 +14,14 @@ from unittest.mock import Mock
 import pytest
 from conftest import Clock
 from fake_cluster import PATIENCE, FakeCluster, eventually, fail, hang
-from simulation import Simulation
+from simulation import NEVER, Simulation
 
 from fencepost import Client, Lease, LeaseLostError, _clock, _connection, _fork, _renewer, _threads
 from fencepost._attempt_error import AttemptError, Code
 from fencepost._channel import open_channel
 from fencepost._lease import Grant
 from fencepost._loss import RenewalFailure
+from fencepost._notice import Notice
 from fencepost._renewal import apply_failure
 from fencepost._stall_renewer import StallRenewer
 from fencepost._stalls import Stalls
@@ -228,6 +229,30 @@ def test_rest_is_no_stall_for_the_message_of_a_loss(simulation: Simulation) -> N
         for seconds in (14, 1.05):  # during the rest, and after it
             await _clock.sleep(seconds)
             assert grant.stalled_for(_clock.now()) == pytest.approx(0.9)
+
+    simulation.run(hold())
+
+
+def test_rest_delays_no_notice(simulation: Simulation) -> None:
+    async def hold() -> None:
+        lease = Lease(await rest_after_stall(simulation, 10), asyncio.get_running_loop())
+        lease.running_out(18, notify := Mock())
+        await _clock.sleep(1.8)
+        notify.assert_not_called()
+        await _clock.sleep(0.2)
+        notify.assert_called_once()
+
+    simulation.script = lambda _: NEVER
+    simulation.run(hold())
+
+
+def test_rest_delays_no_notice_of_a_moved_maximum(simulation: Simulation) -> None:
+    async def hold() -> None:
+        grant = await rest_after_stall(simulation, 1)
+        grant.notices[Notice([grant], 2, notify := Mock())] = None
+        Lease(grant, None).move_at_most(3)
+        await _clock.sleep(1.01)
+        notify.assert_called_once()
 
     simulation.run(hold())
 

@@ -47,6 +47,8 @@ class Grant:
         self.failing_since = math.inf  # the monotonic time of the first
         self.notices: dict[Notice, None] = {}  # those that have not been given yet
         self.stalls: Stalls | None = None  # set while it is renewed
+        # Tells the renewer that a notice may be due sooner than it has planned.
+        self.wake_timer: Callable[[], None] | None = None
         self._events: LeaseEvents | None = None
         self._pid = os.getpid()
         self._end_reason: Promise[Loss] = Promise()
@@ -288,6 +290,8 @@ class Lease:
         """
         self.check()
         self._grant.limits.move_maximum(at_most)
+        if self._grant.wake_timer:
+            self._grant.wake_timer()
 
     def mark_failed(self) -> None:
         """Reports that the work has failed, so that the end of the hold ignores `at_least`.

@@ -12,6 +12,7 @@ from ._promise import Promise
 class _Grant(Protocol):
     ttl: float
     notices: "dict[Notice, None]"
+    wake_timer: Callable[[], None] | None
 
     def margin(self) -> float: ...
 
@@ -34,6 +35,8 @@ class Notice:
     def start(self) -> None:
         for grant in self._grants:
             grant.notices[self] = None
+            if grant.wake_timer:
+                grant.wake_timer()
         # A grant that ends from now on finds this notice.
         for grant in self._grants:
             if grant.time_left() <= self.seconds:

@@ -45,6 +45,7 @@ class Renewer:
             self._stalls.restart(now)
             self._proven_stalls.restart(now)
         grant.stalls = self._proven_stalls
+        grant.wake_timer = self._stall_renewer.end_rest
         self._grants[grant] = None
         self._by_resource[grant.fence.resource] = grant
         self._tick_within(_until_renewal(grant, now))

@@ -96,8 +96,17 @@ class StallRenewer:
             self._pause()
 
     def _pause(self) -> None:
-        if self.is_busy and self._loop:
+        if self.is_busy:
             self.is_busy = False
+            self._wake_timer()
+
+    def end_rest(self) -> None:
+        """Wakes the loop's timer if it can be resting. Any thread may call it."""
+        if self._running:
+            self._wake_timer()
+
+    def _wake_timer(self) -> None:
+        if self._loop:
             with suppress(RuntimeError, MemoryError):  # The loop may be closed.
                 self._loop.call_soon_threadsafe(self._resume)
 
