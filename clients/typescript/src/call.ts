@@ -98,6 +98,7 @@ export class Calls implements Transport {
         signal?.throwIfAborted();
         let attempt: Attempt | undefined;
         let permit: Permit | undefined;
+        const { batch } = this.#window;
         try {
           const { lane } = retries;
           if (lane !== "bypass") {
@@ -134,6 +135,8 @@ export class Calls implements Transport {
           if (signal?.aborted && !attempt.connection) permit?.free();
           else if (!attempt.connection) permit?.fail(nowMs() - attempt.started, error);
           if (isHint) throw error;
+          // The first calls of a batch get their permits at once, and time out while the others are started.
+          if (permit && retries.isNewWork) postpone(retries, parameters, batch.blockedMs(attempt.started));
           outage = this.#outageIn(retries, attempt, error);
           if (outage) parameters.onOutage?.(outage);
           await this.#afterFailure(retries, attempt, error, parameters);
@@ -170,10 +173,7 @@ export class Calls implements Transport {
   async #awaitPermit(retries: Retries, lane: Lane, parameters: CallParameters): Promise<Permit | undefined> {
     const { signal, isBackground, isCandidate, onFailure, latest } = parameters;
     const { answeredAt } = this;
-    const onPostponed = (ms: number) => {
-      retries.postpone(ms);
-      parameters.onPostponed?.(ms);
-    };
+    const onPostponed = (ms: number) => postpone(retries, parameters, ms);
     for (;;) {
       const timeoutMs = Math.min(retries.remainingMs(), isCandidate ? CANDIDATE_QUEUE_MS : Infinity);
       const permit = await this.#window.enter(lane, timeoutMs, { signal, isBackground, onPostponed, latest });
@@ -322,6 +322,11 @@ export class Calls implements Transport {
     this.#warnedAt = nowMs();
     warn(`still waiting for ${awaited}, but the cluster is unavailable: ${this.#router.explain(error)}`);
   }
+}
+
+function postpone(retries: Retries, { onPostponed }: Pick<CallParameters, "onPostponed">, ms: number): void {
+  retries.postpone(ms);
+  onPostponed?.(ms);
 }
 
 function isPast(latest: CallParameters["latest"]): boolean {

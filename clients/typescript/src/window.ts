@@ -3,6 +3,7 @@
 
 import { status } from "@grpc/grpc-js";
 
+import { Batch } from "./batch.js";
 import { after, nowMs, onAbort } from "./clock.js";
 import { isOverloaded, isRecall, isTimeout, StatusError } from "./status.js";
 import type { CallParameters, Lane } from "./transport.js";
@@ -70,6 +71,8 @@ const newQueue = () => new Set<(permit: Permit) => void>();
 export class CongestionWindow {
   /** That of the last attempt, if none has completed since. */
   failure?: StatusError;
+  /** The one that is being started, or else the next. */
+  batch = new Batch();
   #size = Infinity;
   /** Of the attempts that were completed without congestion. */
   #fastestMs?: number;
@@ -116,7 +119,8 @@ export class CongestionWindow {
 
   /**
    * Waits for a permit, and returns nothing if `timeoutMs` ends or `latest` comes first. The time up to the last
-   * completion of another attempt does not count, and is reported to `onPostponed`. Throws the reason of `signal`.
+   * completion of another attempt does not count, nor does the start of the call's batch. It is reported to
+   * `onPostponed`. Throws the reason of `signal`.
    */
   async enter(lane: Lane, timeoutMs: number, options: QueueOptions = {}): Promise<Permit | undefined> {
     const { signal, isBackground, onPostponed, latest } = options;
@@ -125,7 +129,9 @@ export class CongestionWindow {
     if (permit || lane === "immediate") return permit;
     const queue = this.#queues[lane];
     const queuedAt = nowMs();
-    const postponedMs = () => Math.max(0, this.#completedAt - queuedAt);
+    const { batch } = this;
+    if (!this.isInOutage) batch.join(() => (this.batch = new Batch()));
+    const postponedMs = () => Math.max(batch.blockedMs(queuedAt), this.#completedAt - queuedAt);
     const restMs = () => Math.min(queuedAt + postponedMs() + timeoutMs, latest?.() ?? Infinity) - nowMs();
     this.#persistLater();
     return new Promise((resolve, reject) => {

@@ -404,6 +404,19 @@ test("a first batch succeeds although starting it takes longer than the timeout"
   assert.equal(acquire.requests.length, 3 * NEAR_LIMIT);
 });
 
+test("the first calls of a later batch are retried if its start outlasts their timeout", BOUNDED, async (t) => {
+  const { client, inspect } = await fakeCluster(t);
+  await client.inspect("a");
+  const step = stopped(t, clock.monotonic);
+  inspect.next.push(failure(status.DEADLINE_EXCEEDED));
+  const calls = Array.from({ length: 3 * NEAR_LIMIT }, () => client.inspect("a"));
+  // All calls begin before any timer can run.
+  for (let n = 0; n < 20; n++) await Promise.resolve();
+  step(120_000);
+  await Promise.all(calls);
+  assert.ok(inspect.requests.length > 1 + 3 * NEAR_LIMIT);
+});
+
 test("only the calls that the window admits wait for the first contact", BOUNDED, async (t) => {
   const { client, nodeStatus } = await fakeCluster(t);
   const pauses = t.mock.method(Retries.prototype, "pause");

@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
-import { monotonic } from "../src/clock.js";
+import { monotonic, sleep } from "../src/clock.js";
 import { StatusError } from "../src/status.js";
 import type { Lane } from "../src/transport.js";
 import { CongestionWindow, FAR_LIMIT, NEAR_LIMIT, WINDOW_MIN, type Permit } from "../src/window.js";
@@ -54,6 +54,22 @@ test("after a collapse, the permits in use no longer count, and the window doubl
     for (const permit of admitted.splice(0)) permit.complete(1, false);
   }
 });
+
+for (const isInOutage of [false, true]) {
+  const outcome = isInOutage ? "postpones no timeout in an outage" : "does not count for its queued calls";
+  test(`the time in which a batch is started ${outcome}`, async (t) => {
+    const step = stopped(t, monotonic);
+    const window = isInOutage ? collapsedWindow() : new CongestionWindow();
+    const [permit] = fill(window);
+    let postponedMs: number | undefined;
+    const entered = window.enter("new", 5, { onPostponed: (ms) => (postponedMs = ms) });
+    step(500);
+    await sleep(20);
+    permit!.free();
+    assert.equal((await entered) === undefined, isInOutage);
+    assert.equal(Math.round(postponedMs!), isInOutage ? 0 : 500);
+  });
+}
 
 test("one stall does not slow a distant client's next burst", () => {
   const window = collapsedWindow();
