@@ -183,10 +183,12 @@ impl ClientState {
             && let Some(header) = M::header(response)
         {
             let (now, mut view) = (self.clock.now(), self.view());
-            view.last_failure.end(now);
             let progress = &mut view.slow_nodes.node_mut(address).progress;
             progress.record(sent, header.node_id, now);
-            if !may_wait {
+            if may_wait {
+                view.last_failure.end_with_waiter(sent, now);
+            } else {
+                view.last_failure.end(now);
                 view.slow_nodes.record_latency(now.since(sent), now);
             }
             drop(view);
