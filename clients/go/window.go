@@ -139,11 +139,13 @@ func (w *window) hasRoomLocked(lane lane) bool {
 	case laneCleanup:
 		return w.permits[laneCleanup] < min(int(w.size), w.limitLocked())
 	}
-	return w.inUseLocked() < int(w.size) && w.permits[laneNew]+w.permits[laneBegun] < w.limitLocked()
+	return w.inUseLocked() < int(w.size) && w.newWorkLocked() < w.limitLocked()
 }
 
+func (w *window) newWorkLocked() int { return w.permits[laneNew] + w.permits[laneBegun] }
+
 func (w *window) inUseLocked() int {
-	return w.permits[laneNew] + w.permits[laneBegun] + w.permits[laneCleanup] + w.permits[laneImmediate]
+	return w.newWorkLocked() + w.permits[laneCleanup] + w.permits[laneImmediate]
 }
 
 func (w *window) admitLocked(p *permit) {
@@ -227,7 +229,7 @@ func (p *permit) complete(took time.Duration, isCongested bool) {
 		case p.generation != w.generation:
 		case isCongested && took > w.fastest+maxQueueingDelay:
 			w.shrinkLocked()
-		case isCongested && p.lane >= laneCleanup: // It has passed the node's queue of new work.
+		case isCongested && p.lane >= laneCleanup && w.newWorkLocked() > 0: // It has passed the node's queue of new work.
 		case w.hasQueueLocked():
 			w.size = min(w.size+1, openWindow)
 		default:

@@ -407,6 +407,21 @@ func TestCallersThatGiveUpCannotFloodANodeWithABacklog(t *testing.T) {
 	})
 }
 
+func TestReleasesAloneGrowTheWindowAtACongestedNode(t *testing.T) {
+	simulate(t, on("Release", func(e *exchange) {
+		e.header.Congested = true
+		e.delay(200 * ms)
+	}), func(f *fake) {
+		time.AfterFunc(time.Second-ms, f.collapseWindow)
+		var group sync.WaitGroup
+		for n := range 500 {
+			group.Go(func() { f.wantError(f.Hold(f.Context(), fmt.Sprint("job/", n), workFor(time.Second)), nil) })
+		}
+		group.Wait()
+		between(f, f.elapsed(), 2*time.Second, 3*time.Second)
+	})
+}
+
 func TestFailuresAreRetriedAtThePaceOfTheWindow(t *testing.T) {
 	refuse := func(e *exchange) { e.fail(codes.Unavailable, nil) }
 	for _, fail := range []func(*exchange){(*exchange).overload, refuse} {

@@ -47,8 +47,13 @@ async fn one_mapped_port_serves_all_callers_and_the_others_stay_closed() {
     let mut json = JsonConnection::open(mapped.address()).await.unwrap();
     let request = "POST /v1/acquire HTTP/1.1\r\nHost: locks:7100\r\nContent-Type: application/json\r\n\
                    Content-Length: 16\r\n\r\n{\"resource\":\"a\"}";
-    json.send(request).await.unwrap();
-    assert_eq!(json.receive().await.unwrap().status, 200);
+    // An election leaves the outcome unknown, so a repeated request may find the lock held.
+    let status = eventually("a node has answered", TIMEOUT, async || {
+        json.send(request).await.unwrap();
+        Some(json.receive().await.unwrap().status).filter(|status| *status != 503)
+    })
+    .await;
+    assert!([200, 409].contains(&status), "{status}");
 
     let printed = dev.printed();
     let nodes = printed.lines().filter(|line| line.starts_with("  node "));

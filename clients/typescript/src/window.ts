@@ -167,7 +167,7 @@ export class CongestionWindow {
     this.#completedAt = nowMs();
     if (!isCongested) this.#fastestMs = Math.min(this.#fastestMs ?? tookMs, tookMs);
     if (generation !== this.#generation) return;
-    const hasPassedNewWork = lane === "cleanup" || lane === "immediate";
+    const hasPassedNewWork = (lane === "cleanup" || lane === "immediate") && this.#newWork > 0;
     if (isCongested && tookMs > (this.#fastestMs ?? 0) + QUEUEING_MS_MAX) this.#shrink();
     else if (!isCongested || !hasPassedNewWork) this.#size = this.hasQueue ? this.#size + 1 : Infinity;
   }

@@ -77,10 +77,15 @@ test("one stall does not slow a distant client's next burst", () => {
   assert.equal(fill(window).length, FAR_LIMIT);
 });
 
-test("prompt cleanup at a congested node does not grow the window", () => {
+test("prompt cleanup at a congested node grows the window only without new work", () => {
   const window = collapsedWindow();
+  const work = window.tryEnter("new")!;
   window.tryEnter("cleanup")!.complete(1, true);
-  assert.equal(fill(window).length, WINDOW_MIN);
+  const others = fill(window);
+  assert.equal(others.length, WINDOW_MIN - 1);
+  for (const permit of [work, ...others]) permit.free();
+  window.tryEnter("cleanup")!.complete(1, true);
+  assert.equal(fill(window).length, NEAR_LIMIT);
 });
 
 test("a quiet client forgets an outage after 10 s", (t) => {

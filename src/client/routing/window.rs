@@ -172,7 +172,7 @@ impl Window {
             match is_congested {
                 true if is_late => self.shrink(),
                 // It has passed the node's queue of new work.
-                true if permit.lane >= Lane::Cleanup => {}
+                true if permit.lane >= Lane::Cleanup && self.work > 0 => {}
                 _ if self.has_queue() => self.size += 1.0,
                 _ => self.size = OPEN,
             }
@@ -318,11 +318,14 @@ mod tests {
     }
 
     #[test]
-    fn a_release_at_a_congested_node_does_not_grow_the_window() {
-        let mut window = collapsed();
-        let release = window.try_enter(Lane::Cleanup, NOW).unwrap();
-        window.complete(release, Duration::ZERO, true, NOW);
-        assert_eq!(take_all(&mut window, Lane::New).len(), 4);
+    fn a_release_at_a_congested_node_grows_the_window_only_without_new_work() {
+        for (has_work, room) in [(true, 3), (false, 512)] {
+            let mut window = collapsed();
+            let _work = has_work.then(|| window.try_enter(Lane::New, NOW));
+            let release = window.try_enter(Lane::Cleanup, NOW).unwrap();
+            window.complete(release, Duration::ZERO, true, NOW);
+            assert_eq!(take_all(&mut window, Lane::New).len(), room);
+        }
     }
 
     #[test]

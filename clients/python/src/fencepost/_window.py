@@ -158,7 +158,7 @@ class Window:
         fastest = self._fastest if self._fastest < math.inf else 0
         if is_congested and took > fastest + _QUEUEING_SECONDS_MAX:
             self._shrink()
-        elif is_congested and permit.lane >= Lane.CLEANUP:
+        elif is_congested and permit.lane >= Lane.CLEANUP and any(self._permits[: Lane.CLEANUP]):
             pass  # It has passed the node's queue of new work.
         elif self.size < _OPEN:
             self.size = self.size + 1 if self.has_queue() else _OPEN

@@ -308,7 +308,8 @@ final class Window {
       admitQueued(); // The limit may have grown.
     } else if (isCongested && tookMs > fastestMs + QUEUEING_DELAY_MAX_MS) {
       shrink();
-    } else if (!isCongested || permit.lane.isNewWork()) { // Others pass the node's queue.
+    } else if (!isCongested || permit.lane.isNewWork() || newWork() == 0) {
+      // Other calls pass the node's queue, so they say nothing about the new work in it.
       size = queued > 0 ? Math.min(size + 1, OPEN) : OPEN;
     }
   }
