@@ -123,15 +123,16 @@ func (a *attempts) askWhetherSlow(n *node) {
 	r, sentAt, waits, window := a.client.router, a.sentAt, a.options.waits, a.client.window
 	timedOutAt := r.now()
 	n.currentConnection().ask(func(state *pb.StatusResponse) {
-		switch {
-		case !state.InTouch:
-		case state.Header.GetCongested() || r.now()-timedOutAt >= urgentTimeout:
+		if !state.InTouch {
+			return
+		}
+		if !waits { // Calls take turns in a small window, so their own timeouts would hardly grow.
+			r.latency.note(timedOutAt-sentAt, r.now())
+		}
+		if state.Header.GetCongested() || r.now()-timedOutAt >= urgentTimeout {
 			n.failedAt.Store(nil) // Calls through its followers would make a busy leader slower.
-		default: // It has CPU time to spare, so commits are slow, and need a large window.
-			if !waits {
-				r.latency.note(timedOutAt-sentAt, r.now())
-			}
-			window.open()
+		} else {
+			window.open() // It has CPU time to spare, so commits are slow, and need a large window.
 		}
 	})
 }

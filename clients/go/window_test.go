@@ -466,3 +466,19 @@ func TestCandidatesInTheQueueOfTheWindowReportAnOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestBatchFindsTheTimeoutThatACongestedClusterNeeds(t *testing.T) {
+	simulate(t, func(e *exchange) {
+		if e.header.Congested = true; e.at > 0 && e.method != "Status" {
+			e.delay(1500 * ms)
+		}
+	}, func(f *fake) {
+		f.inspectTogether(1)
+		time.Sleep(ms)
+		var group sync.WaitGroup
+		for range 200 {
+			group.Go(func() { equal(f, f.inspectCode(), codes.OK) })
+		}
+		group.Wait()
+	})
+}

@@ -75,10 +75,10 @@ export class Attempt implements AttemptObserver {
     const timedOutAt = nowMs();
     asker.ask(connection, ({ header, inTouch }) => {
       if (!inTouch) return;
+      if (this.call.waitMs === 0) latency.note(timedOutAt - this.started);
       if (header?.congested || nowMs() - timedOutAt >= PROMPT_MS) {
         this.node!.failedAt = -Infinity;
       } else {
-        if (this.call.waitMs === 0) latency.note(timedOutAt - this.started);
         window.open();
       }
     });

@@ -94,10 +94,13 @@ impl ClientState {
             }
             let (now, mut view) = (state.clock.now(), state.view());
             let is_congested = status.header.as_ref().is_some_and(|it| it.congested);
+            if waited_for_commit {
+                // Calls take turns in a small window, so their own timeouts would hardly grow.
+                view.slow_nodes.record_latency(took, now);
+            }
             if is_congested || now.since(timed_out_at) >= PROMPT_ANSWER {
                 view.router.mark_reachable(&node);
             } else if waited_for_commit {
-                view.slow_nodes.record_latency(took, now);
                 view.window.open(now);
             }
         });

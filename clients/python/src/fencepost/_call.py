@@ -320,13 +320,13 @@ class Calls:
             if not status.in_touch or status.header.cluster_id != self.cluster.cluster_id:
                 return
             now = _clock.monotonic()
+            if sent is not None:
+                self._latency.record(timed_out_at - sent, now)
             if status.header.congested or now >= timed_out_at + PROBE_SECONDS:
                 node.failed_at = -math.inf  # Calls through its followers would slow a leader down.
             else:
                 # It has CPU time to spare, so commits are slow, and need a large window. But its
                 # calls may also hang, so it does not get them back.
-                if sent is not None:
-                    self._latency.record(timed_out_at - sent, now)
                 self.window.open()
 
         node.connection().ask(on_answer)

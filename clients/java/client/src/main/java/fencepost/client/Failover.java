@@ -101,12 +101,12 @@ final class Failover {
           if (!status.getInTouch()) {
             return;
           }
+          if (!attempt.waits()) { // The duration of a wait says nothing about commits.
+            timeouts.noteLatency(tookMs, System.nanoTime());
+          }
           if (prompt.hasPassed() || status.getHeader().getCongested()) {
             node.avoided = Deadline.after(0);
           } else {
-            if (!attempt.waits()) { // The duration of a wait says nothing about commits.
-              timeouts.noteLatency(tookMs, System.nanoTime());
-            }
             window.open();
           }
         });
