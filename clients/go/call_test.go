@@ -56,7 +56,8 @@ func TestSlowNodesGetLongerAttempts(t *testing.T) {
 func TestRefusalsOfAnIsolatedNodeDoNotKeepAttemptsShort(t *testing.T) {
 	simulate(t, func(e *exchange) {
 		switch {
-		case e.at == 0 && e.method == "Status":
+		case e.method == "Status":
+			e.response.(*pb.StatusResponse).InTouch = false
 		case e.node == 3:
 			e.fail(codes.Unavailable, nil)
 		default:

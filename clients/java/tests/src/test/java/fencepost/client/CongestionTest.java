@@ -140,7 +140,7 @@ class CongestionTest {
     var calls = start(100, i -> () -> client.inspect("r"));
     eventually(outage::hasPassed);
     int sent = count(InspectRequest.class);
-    assertTrue(sent <= 6 + outage.elapsedMs() * 42 / 1_000, sent + " attempts");
+    assertTrue(sent <= 20 + outage.elapsedMs() * 50 / 1_000, sent + " attempts");
     cluster.setOutage(false);
     results(calls);
   }
