@@ -191,8 +191,9 @@ type StatusResponse struct {
 	// Why this node refuses all new grants while it leads, such as a nearly full disk, with the remedy. It still votes and
 	// renews. Empty if it can grant.
 	WhyNoGrants string `protobuf:"bytes,37,opt,name=why_no_grants,json=whyNoGrants,proto3" json:"why_no_grants,omitempty"`
-	// The number of calls on this connection that wait for their turn. With 0 and `in_touch`, the node has begun every
-	// call that it has received before this one. This acknowledges an Acquire that waits, and so has no response yet.
+	// The number of calls on this connection that wait for their turn at this node. With 0 and `in_touch`, the node has
+	// begun or forwarded every call that it received before this one. That acknowledges a waiting Acquire, which has no
+	// response yet.
 	Backlog       uint64 `protobuf:"varint,38,opt,name=backlog,proto3" json:"backlog,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

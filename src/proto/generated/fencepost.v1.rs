@@ -2050,8 +2050,9 @@ pub struct StatusResponse {
     /// renews. Empty if it can grant.
     #[prost(string, tag = "37")]
     pub why_no_grants: ::prost::alloc::string::String,
-    /// The number of calls on this connection that wait for their turn. With 0 and `in_touch`, the node has begun every
-    /// call that it has received before this one. This acknowledges an Acquire that waits, and so has no response yet.
+    /// The number of calls on this connection that wait for their turn at this node. With 0 and `in_touch`, the node has
+    /// begun or forwarded every call that it received before this one. That acknowledges a waiting Acquire, which has no
+    /// response yet.
     #[prost(uint64, tag = "38")]
     pub backlog: u64,
 }
