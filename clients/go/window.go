@@ -268,22 +268,23 @@ func (p *permit) leave(pause time.Duration, adjust func(*window)) {
 	}
 	w := p.window
 	w.mu.Lock()
+	defer w.mu.Unlock()
 	adjust(w)
-	w.admitQueuedLocked()
-	w.mu.Unlock()
 	if pause == 0 {
-		p.vacate()
+		p.vacateLocked()
 	} else {
-		time.AfterFunc(pause, p.vacate)
+		time.AfterFunc(pause, func() {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			p.vacateLocked()
+			w.admitQueuedLocked()
+		})
 	}
+	w.admitQueuedLocked()
 }
 
-func (p *permit) vacate() {
-	w := p.window
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if p.generation == w.generation {
+func (p *permit) vacateLocked() {
+	if w := p.window; p.generation == w.generation {
 		w.permits[p.lane]--
-		w.admitQueuedLocked()
 	}
 }
