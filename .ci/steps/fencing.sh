@@ -19,7 +19,7 @@ step_probe() {
 # Needs: Go, Python
 step_payment() {
     local python="$PWD/target/payment-recipe"
-    install_python_client "$python" -c "$PWD/tests/integrations/recipes/gevent.txt" mypy ruff celery-types types-gevent
+    install_python_client "$python" -c "$PWD/tests/integrations/recipes/gevent.txt" mypy ruff celery-types click types-gevent
     lint_python_recipes "$python" examples/recipes tests/integrations/recipes/*.py
     "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{gevent_hold,leader,payment}.py tests/integrations/recipes/*.py
     PYTHONPATH=examples/recipes "$python/bin/python" -B -m pytest --quiet -p no:cacheprovider \
