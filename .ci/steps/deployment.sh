@@ -10,7 +10,7 @@ step_chart() {
     FENCEPOST_BINARY="$(debug_binary)" tests/deploy/chart
 }
 
-# Tests each alert, and the dashboard's panel "Failures to spare", with promtool.
+# Tests each alert, and the dashboard's panels that count, with promtool.
 # Needs: root
 step_alerts() {
     install_prometheus

@@ -6,8 +6,14 @@ groups:
       # A node that is not ready may have an old list of members.
       - record: fencepost_cluster:voters:max
         expr: max by (fencepost_cluster) (fencepost_voters and fencepost_ready == 1)
+      # Prometheus may have a node twice, from two jobs or two replicas. So this counts the ids of the nodes.
       - record: fencepost_cluster:ready_voters:count
-        expr: count by (fencepost_cluster) (fencepost_ready == 1 unless ignoring (role) fencepost_role{role="learner"} == 1)
+        expr: |
+          count by (fencepost_cluster) (group by (fencepost_cluster, node_id) (
+            fencepost_build_info and ignoring (version, issuer, node_id) (
+              fencepost_ready == 1 unless ignoring (role) fencepost_role{role="learner"} == 1
+            )
+          ))
 
       # Dead nodes export nothing, and service discovery may drop them. So this starts from the clusters seen lately.
       # One ready node is not enough: a follower stays ready while it hears a leader that has lost its quorum.
@@ -49,9 +55,11 @@ groups:
         expr: |
           (
             fencepost_cluster:ready_voters:count <= floor(fencepost_cluster:voters:max / 2) + 1
-            or fencepost_cluster:ready_voters:count unless count by (fencepost_cluster) (
-              fencepost_ready == 1 unless fencepost_storage_space_low == 1 unless ignoring (role) fencepost_role{role="learner"} == 1
-            ) > 1
+            or fencepost_cluster:ready_voters:count unless count by (fencepost_cluster) (group by (fencepost_cluster, node_id) (
+              fencepost_build_info and ignoring (version, issuer, node_id) (
+                fencepost_ready == 1 unless fencepost_storage_space_low == 1 unless ignoring (role) fencepost_role{role="learner"} == 1
+              )
+            )) > 1
           )
           and fencepost_cluster:voters:max >= 2
         for: 5m

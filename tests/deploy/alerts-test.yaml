@@ -11,25 +11,34 @@ tests:
       - {series: 'up{fencepost_cluster="a",instance="a1"}', values: 1x30}
       - {series: 'fencepost_role{role="leader",fencepost_cluster="a",instance="a1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x4 0x25}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="a",instance="a1"}', values: 1x30}
       - {series: 'up{fencepost_cluster="b",instance="b1"}', values: 1x4 0x25}
       - {series: 'fencepost_role{role="leader",fencepost_cluster="b",instance="b1"}', values: 1x4 stale}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 1x4 stale}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="b",instance="b1"}', values: 1x30}
       - {series: 'up{fencepost_cluster="c",instance="c1"}', values: 1x4 stale}
       - {series: 'fencepost_role{role="leader",fencepost_cluster="c",instance="c1"}', values: 1x4 stale}
       - {series: 'fencepost_ready{fencepost_cluster="c",instance="c1"}', values: 1x4 stale}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="c",instance="c1"}', values: 1x30}
       - {series: 'up{fencepost_cluster="d",instance="d1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="d",instance="d1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="d",instance="d1"}', values: 1x30}
       - {series: 'up{fencepost_cluster="d",instance="d2"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="d",instance="d2"}', values: 0x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="d",instance="d2"}', values: 1x30}
       - {series: 'fencepost_role{role="leader",fencepost_cluster="d",instance="d1"}', values: 1x30}
       - {series: 'up{fencepost_cluster="e",instance="e1"}', values: 1x30}
       - {series: 'fencepost_role{role="leader",fencepost_cluster="e",instance="e1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="e",instance="e1"}', values: 1x4 0x25}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="e",instance="e1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="e",instance="e2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="e",instance="e2"}', values: 1x30}
       - {series: 'fencepost_voters{fencepost_cluster="e",instance="e2"}', values: 5x30}
       - {series: 'up{fencepost_cluster="f",instance="f1"}', values: 0x30}
       - {series: 'fencepost_ready{fencepost_cluster="f",instance="f2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="f",instance="f2"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="f",instance="f3"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="3",fencepost_cluster="f",instance="f3"}', values: 1x30}
       - {series: 'fencepost_voters{fencepost_cluster="f",instance="f2"}', values: 3x30}
     alert_rule_test:
       - {alertname: FencepostUnavailable, eval_time: 5m, exp_alerts: []}
@@ -114,21 +123,33 @@ tests:
     interval: 1m
     input_series:
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="a",instance="a1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="a",instance="a2"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a3"}', values: 1x4 stale}
+      - {series: 'fencepost_build_info{node_id="3",fencepost_cluster="a",instance="a3"}', values: 1x30}
       - {series: 'fencepost_voters{fencepost_cluster="a",instance="a1"}', values: 3x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a4"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="4",fencepost_cluster="a",instance="a4"}', values: 1x30}
       - {series: 'fencepost_role{role="learner",fencepost_cluster="a",instance="a4"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="b",instance="b1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="b",instance="b2"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b3"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="3",fencepost_cluster="b",instance="b3"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b4"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="4",fencepost_cluster="b",instance="b4"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b5"}', values: 0x30}
+      - {series: 'fencepost_build_info{node_id="5",fencepost_cluster="b",instance="b5"}', values: 1x30}
       - {series: 'fencepost_voters{fencepost_cluster="b",instance="b1"}', values: 5x30}
       - {series: 'fencepost_ready{fencepost_cluster="c",instance="c1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="c",instance="c1"}', values: 1x30}
       - {series: 'fencepost_voters{fencepost_cluster="c",instance="c1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="d",instance="d1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="d",instance="d1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="d",instance="d2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="d",instance="d2"}', values: 1x30}
       - {series: 'fencepost_voters{fencepost_cluster="d",instance="d1"}', values: _x5 2x25}
     alert_rule_test:
       - {alertname: FencepostNoFailureToSpare, eval_time: 9m, exp_alerts: []}
@@ -145,26 +166,36 @@ tests:
     input_series:
       - {series: 'fencepost_voters{fencepost_cluster="a",instance="a1"}', values: 3x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="a",instance="a1"}', values: 1x30}
       - {series: 'fencepost_storage_space_low{fencepost_cluster="a",instance="a1"}', values: 0x4 1x25}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="a",instance="a2"}', values: 1x30}
       - {series: 'fencepost_storage_space_low{fencepost_cluster="a",instance="a2"}', values: 0x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a3"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="3",fencepost_cluster="a",instance="a3"}', values: 1x30}
       - {series: 'fencepost_storage_space_low{fencepost_cluster="a",instance="a3"}', values: 0x30}
       - {series: 'fencepost_voters{fencepost_cluster="b",instance="b1"}', values: 3x30}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="b",instance="b1"}', values: 1x30}
       - {series: 'fencepost_storage_space_low{fencepost_cluster="b",instance="b1"}', values: 0x4 1x25}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="b",instance="b2"}', values: 1x30}
       - {series: 'fencepost_storage_space_low{fencepost_cluster="b",instance="b2"}', values: 0x4 1x25}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b3"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="3",fencepost_cluster="b",instance="b3"}', values: 1x30}
       - {series: 'fencepost_storage_space_low{fencepost_cluster="b",instance="b3"}', values: 0x30}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b4"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="4",fencepost_cluster="b",instance="b4"}', values: 1x30}
       - {series: 'fencepost_role{role="learner",fencepost_cluster="b",instance="b4"}', values: 1x30}
       - {series: 'fencepost_voters{fencepost_cluster="c",instance="c1"}', values: 3x30}
       - {series: 'fencepost_ready{fencepost_cluster="c",instance="c1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="c",instance="c1"}', values: 1x30}
       - {series: 'fencepost_storage_space_low{fencepost_cluster="c",instance="c1"}', values: 0x4 1x25}
       - {series: 'fencepost_ready{fencepost_cluster="c",instance="c2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="c",instance="c2"}', values: 1x30}
       - {series: 'fencepost_storage_space_low{fencepost_cluster="c",instance="c2"}', values: 0x4 1x25}
       - {series: 'fencepost_ready{fencepost_cluster="c",instance="c3"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="3",fencepost_cluster="c",instance="c3"}', values: 1x30}
       - {series: 'fencepost_storage_space_low{fencepost_cluster="c",instance="c3"}', values: 0x4 1x25}
     alert_rule_test:
       - {alertname: FencepostNoFailureToSpare, eval_time: 9m, exp_alerts: []}
@@ -175,19 +206,58 @@ tests:
           - {labels: '{fencepost_cluster="b"}', value: 1}
           - {labels: '{fencepost_cluster="c"}', value: 1}
 
+  - name: FencepostNoFailureToSpare if Prometheus has nodes twice
+    # A second job scrapes by IP address. Cluster a has lost a node, and only one node of b has disk space.
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="a",job="x",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",job="x",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="a",job="x",instance="a1"}', values: 3x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="a",job="y",instance="10.0.0.1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",job="y",instance="10.0.0.1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="a",job="x",instance="a2"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",job="x",instance="a2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="a",job="y",instance="10.0.0.2"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="a",job="y",instance="10.0.0.2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="b",job="x",instance="b1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",job="x",instance="b1"}', values: 1x30}
+      - {series: 'fencepost_voters{fencepost_cluster="b",job="x",instance="b1"}', values: 3x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="b",job="y",instance="10.0.1.1"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",job="y",instance="10.0.1.1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="b",job="x",instance="b2"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",job="x",instance="b2"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="b",job="x",instance="b2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="3",fencepost_cluster="b",job="x",instance="b3"}', values: 1x30}
+      - {series: 'fencepost_ready{fencepost_cluster="b",job="x",instance="b3"}', values: 1x30}
+      - {series: 'fencepost_storage_space_low{fencepost_cluster="b",job="x",instance="b3"}', values: 1x30}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostNoFailureToSpare",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+          - {labels: '{fencepost_cluster="b"}', value: 1}
+
   - name: FencepostVoterMissing
     # A node of a has left service discovery.
     interval: 1m
     input_series:
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="a",instance="a1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="a",instance="a2"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a3"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="3",fencepost_cluster="a",instance="a3"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a4"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="4",fencepost_cluster="a",instance="a4"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="a",instance="a5"}', values: 1x4 stale}
+      - {series: 'fencepost_build_info{node_id="5",fencepost_cluster="a",instance="a5"}', values: 1x30}
       - {series: 'fencepost_voters{fencepost_cluster="a",instance="a1"}', values: 5x30}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b1"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="1",fencepost_cluster="b",instance="b1"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b2"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="2",fencepost_cluster="b",instance="b2"}', values: 1x30}
       - {series: 'fencepost_ready{fencepost_cluster="b",instance="b3"}', values: 1x30}
+      - {series: 'fencepost_build_info{node_id="3",fencepost_cluster="b",instance="b3"}', values: 1x30}
       - {series: 'fencepost_voters{fencepost_cluster="b",instance="b1"}', values: 3x30}
     alert_rule_test:
       - {alertname: FencepostVoterMissing, eval_time: 14m, exp_alerts: []}
