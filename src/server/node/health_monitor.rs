@@ -141,6 +141,12 @@ impl HealthMonitor {
         for (metric, value) in self.local_values(now) {
             read(metric, "", value);
         }
+        for member in &status.members {
+            if let Some(matched) = member.matched_index {
+                let lag = status.last_log_index.saturating_sub(matched);
+                read(sampled::MEMBER_LAG, &member.node_id.to_string(), lag.into());
+            }
+        }
         self.read_labelled(raft.leadership.role, read);
         samples
     }

@@ -160,6 +160,9 @@ metrics! {
             "The highest log index that this node knows to be committed.";
         APPLIED_INDEX: Gauge = "fencepost_applied_index",
             "The index of the last log entry that this node has applied.";
+        MEMBER_LAG: Gauge = "fencepost_member_lag_entries" by ["member"],
+            "Entries of the leader's log that the member with this id is not known to have, as in the column BEHIND of \
+             `fencepost cluster status`. Only the leader has these series.";
         SNAPSHOT_INDEX: Gauge = "fencepost_snapshot_index",
             "The last log index in the newest snapshot of this node, or 0 if there is none.";
         PURGED_INDEX: Gauge = "fencepost_purged_index",
