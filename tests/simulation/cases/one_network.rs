@@ -275,6 +275,22 @@ fn a_leader_with_clients_stays_ready_if_its_only_follower_cannot_call_it() {
     });
 }
 
+/// Behind a load balancer, a leader that turns unready gets no call that could show that it works.
+#[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
+fn a_call_before_the_fault_keeps_a_leader_ready_until_the_next_renewal() {
+    check(quiet, |mut script| async move {
+        let leader = script.settle().await;
+        assert!(script.burst().await);
+        let firewall = Filtered((leader + 1) % 3 + 1, Filter::CallsOut);
+        let _faults = script.control.impose([Killed(leader % 3 + 1), firewall]);
+        assert_ready_for(TTL / 2, &[leader]).await;
+        sleep(TTL).await;
+        let page = check_ready(leader).await.unwrap_err();
+        assert!(page.contains("cannot be called"), "{page}");
+    });
+}
+
 #[test]
 #[ignore = "slow without optimization; `.ci/run simulation` runs it"]
 fn slow_disks_everywhere_and_one_firewall_do_not_move_the_leadership() {

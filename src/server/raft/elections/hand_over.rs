@@ -81,17 +81,14 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long free space must stay low. Nodes check it once a second, and their disks often fill up together.
 const SPACE_LOW_DELAY: Duration = Duration::from_millis(1_500);
 
-/// The pause after a failed hand-over, because each one interrupts the cluster.
-///
-/// After a fault of the disk, it begins when the attempt ends. After a fault of the network, it begins when the attempt
-/// starts, so none of it remains if the transfer has timed out. An outage ignores it.
+/// The pause after the end of a failed hand-over, because each one interrupts the cluster. An outage ignores it.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(10);
 
 /// For this long after an acquire or renewal, clients count as able to reach the leader. With the default TTL, a holder calls
 /// three times as often.
 ///
-/// Only a call during a check that confirms a fault counts; earlier calls are forgotten. The first check takes about 2 s. So
-/// if no follower reaches the leader and clients call it seldom, it can report an outage until their next call arrives.
+/// Any call keeps the leader ready for this long, because a load balancer sends no further calls to a node that is not. For
+/// the choice of a successor, only calls during the fault count: otherwise a real outage would last for a whole lease.
 const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// A leader's wait for the next commit.
@@ -172,20 +169,23 @@ impl Transfers {
     pub(in crate::raft) async fn hand_over_on_network_faults(self) {
         let liveness = self.live.liveness();
         let (mut stall, own_id) = (Stall::default(), self.local.node_id());
-        let (mut paused_until, mut has_clients_until) = (self.local.now(), self.local.now());
+        let [mut paused_until, mut has_clients_until, mut ready_until] = [self.local.now(); 3];
         loop {
             let found = self.find_network_fault(&mut stall).await;
             let (was_called, now) = (liveness.take_client_calls(), self.local.now());
+            if was_called {
+                ready_until = now + CLIENT_SILENCE_MAX;
+            }
             let Some((view, links)) = found else {
                 liveness.set_leader_fault(None);
                 sleep(CHECK_INTERVAL).await;
                 continue;
             };
             if was_called {
-                has_clients_until = now + CLIENT_SILENCE_MAX;
+                has_clients_until = ready_until;
             }
-            let fault = describe_outage(own_id, &links, stall.age(now), now < has_clients_until);
-            let successor = match fault {
+            let outage = |until| describe_outage(own_id, &links, stall.age(now), now < until);
+            let successor = match outage(has_clients_until) {
                 Some(_) => self.successor(Occasion::Outage, &view, Some(&links)),
                 None if now < paused_until => None,
                 None => self.successor(Occasion::NetworkFault, &view, Some(&links)),
@@ -202,13 +202,14 @@ impl Transfers {
                         "handing the leadership over because of this node's network or a lack of CPU time: check its \
                          firewall, MTU and CPU"
                     );
-                    paused_until =
-                        now + self.hand_over_and_abstain(&view, to, stall.age(now)).await;
+                    let pause = self.hand_over_and_abstain(&view, to, stall.age(now)).await;
+                    paused_until = self.local.now() + pause;
                 }
                 if self.local.term() > view.term {
                     continue;
                 }
             }
+            let fault = outage(ready_until);
             if let Some(why) = fault.as_ref().filter(|_| liveness.leader_fault().is_none()) {
                 tracing::error!(why, "no node can serve");
             }

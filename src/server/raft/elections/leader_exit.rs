@@ -35,8 +35,9 @@
 //! But **the lease stays lifted on node 2 until its vote changes**, in the next election: openraft does not restore it when
 //! further heartbeats arrive. If the link between nodes 1 and 3 breaks later in this term, even hours later, node 3 times out
 //! and asks node 2 for a pre-vote. With the lease in force, node 2 would refuse, and nodes 1 and 2 would go on as a majority.
-//! Instead, it agrees, if the log of node 3 is up to date. So one more broken link causes a needless election. We accept that,
-//! because it takes two faults, and the new leader has a lease on all its followers again.
+//! Instead, it agrees, if the log of node 3 is up to date. So one more broken link causes a needless election. The timer of
+//! node 2 also shrinks: without the lease, it requests pre-votes after only the random 150 to 350 ms without a heartbeat. We
+//! accept that, because it takes two faults, and the new leader has a lease on all its followers again.
 
 use std::{io, sync::Arc, time::Duration};
 
