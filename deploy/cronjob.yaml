@@ -29,10 +29,10 @@ spec:
               env:
                 - name: FENCEPOST_ENDPOINTS
                   value: fencepost-1.fencepost.locks.svc:7100,fencepost-2.fencepost.locks.svc:7100,fencepost-3.fencepost.locks.svc:7100
-                # With this id, the job refuses a second cluster at the same names.
+                # With this id, the job refuses a second cluster at the same names. The pod waits until the ConfigMap exists.
                 - name: FENCEPOST_CLUSTER_ID
                   valueFrom:
-                    configMapKeyRef: {name: fencepost-cluster, key: id, optional: true}
+                    configMapKeyRef: {name: fencepost-cluster, key: id}
                 - name: FENCEPOST_CA
                   value: /tls/ca.crt
                 - name: FENCEPOST_CERT

@@ -54,3 +54,15 @@ fn the_second_pod_of_the_cron_job_outwaits_the_first() {
     };
     assert!(minutes("--ttl") + minutes("--at-most") < minutes("--wait"));
 }
+
+#[test]
+fn the_cron_job_does_not_start_without_the_id_of_its_cluster() {
+    let tree = Tree::read();
+    let manifest = tree.text("deploy/cronjob.yaml");
+    let (_, pin) = manifest.split_once("FENCEPOST_CLUSTER_ID").unwrap();
+    let (pin, _) = pin.split_once("- name:").unwrap();
+    assert!(
+        pin.contains("key: id") && !pin.contains("optional"),
+        "{pin}"
+    );
+}
