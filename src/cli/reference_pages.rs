@@ -21,7 +21,8 @@ const SETTINGS_INTRODUCTION: &str = "\
 Every setting of a node. Each heading is a key of the TOML file that [`fencepost serve`](commands.md#fencepost-serve) \
 reads with `--config`. Flags override variables, variables override the file, and the file overrides the defaults.
 
-A node refuses an unknown flag or key. It only warns of an unknown `FENCEPOST_` variable, in its log and with `--check`.
+A node refuses an unknown flag or key. A `FENCEPOST_` variable that looks like a misspelled setting fails `--check`, and \
+the start of a node that belongs to no cluster yet. A member only warns of it, as all nodes do of other unknown variables.
 
 A `TIME` has a unit, as in `250ms`, `1.5s` or `1m`, and a `SIZE` a unit such as `KiB`, `MiB` or `GiB`. In the file, both are strings. \
 A switch is `true` or `false`; its variable also accepts capital letters, `1` and `0`. \

@@ -6,7 +6,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use fencepost_server::config::Sources;
+use fencepost_server::config::{Sources, is_blank};
 use fencepost_testing::{
     binary::{clean_command, fencepost},
     process::Process,
@@ -81,18 +81,26 @@ fn check_prints_the_effective_configuration_and_changes_nothing() {
 }
 
 #[test]
-fn a_misspelled_variable_is_named_but_changes_no_exit_code() {
+fn a_misspelled_variable_stops_the_check_and_the_first_start_but_no_member() {
     const WARNING: &str = "did you mean FENCEPOST_DATA_DIR?";
+    const ERROR: &str = "rename it to FENCEPOST_DATA_DIR";
     let nodes = Nodes::prepare(1);
     let misspelled = |mut command: Command| {
         command.env("FENCEPOST_DATADIR", "data");
         command
     };
-    let mut check = misspelled(with_flags(&nodes, 0));
-    let output = check.args(["--check", "--strict"]).output().unwrap();
-    ends_with(&output, 0, &[WARNING]);
+    let output = misspelled(with_flags(&nodes, 0)).output().unwrap();
+    ends_with(&output, 10, &[ERROR]);
     let output = misspelled(fencepost(&["serve"])).output().unwrap();
     ends_with(&output, 10, &[WARNING, "data-dir is missing"]);
+
+    let first = Process::spawn(with_flags(&nodes, 0).stdout(Stdio::null()));
+    block_until("the node has a cluster", || {
+        !is_blank(&nodes.dir.path().join("node-1"))
+    });
+    first.kill();
+    let mut check = misspelled(with_flags(&nodes, 0));
+    ends_with(&check.arg("--check").output().unwrap(), 10, &[ERROR]);
 
     let log = nodes.dir.path().join("log");
     let mut serve = misspelled(with_flags(&nodes, 0));

@@ -11,7 +11,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 use fencepost_core::secrets::hide_certain;
 use fencepost_server::{
     config::{
-        Config, ConfigErrors, Sources, report,
+        Config, ConfigErrors, Sources, is_blank, report,
         settings::{CONFIG_ENV, SETTINGS, Setting, SettingKind},
     },
     node::{self, Addresses, Listeners, NodeError, NodeErrorKind},
@@ -147,13 +147,16 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let sources = args.sources.with_environment(variables);
-    let of_variables = sources.warnings();
+    let (of_variables, spelling) = (sources.warnings(), sources.check_spelling());
     let config = load_config(sources, file.as_deref());
     if config.is_err() {
         // A misspelled variable may be why a setting is missing. The exit code must not depend on this output.
         let _ = console::warn(of_variables.clone());
     }
     let config = config.map_err(|errors| node_failure(&errors.into()))?;
+    if args.check || is_blank(&config.data_dir) {
+        spelling.map_err(|errors| node_failure(&errors.into()))?;
+    }
     if args.check {
         io::stdout().lock().write_all(report(&config).as_bytes())?;
         let of_unit = file

@@ -1,7 +1,7 @@
-//! Finds likely mistakes in the environment of a node. They are only warnings, because other programs share it.
+//! Finds likely mistakes in the environment of a node. Other programs share it, so only a misspelled setting can be an error.
 
 use super::{
-    Sources,
+    ConfigError, ConfigErrors, Sources,
     settings::{CONFIG_ENV, SETTINGS, Setting},
     sources::{VARIABLE_PREFIX, nearest},
 };
@@ -28,7 +28,7 @@ const OF_CLIENTS: [&str; 17] = [
 ];
 
 impl Sources {
-    /// Returns likely mistakes in the variables, such as a misspelled name. They do not keep the node from starting.
+    /// Returns likely mistakes in the variables, such as an unknown name.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         self.environment
@@ -37,6 +37,46 @@ impl Sources {
             .filter_map(|(variable, value)| warning(variable, value))
             .collect()
     }
+
+    /// Checks that no variable is a misspelled setting. A node with data must start all the same, because its cluster may
+    /// need it.
+    ///
+    /// # Errors
+    ///
+    /// One for each such variable.
+    pub fn check_spelling(&self) -> Result<(), ConfigErrors> {
+        let variables = self.environment.iter();
+        let errors: Vec<_> = variables
+            .filter_map(|(variable, value)| misspelling(variable, value))
+            .collect();
+        match errors.is_empty() {
+            true => Ok(()),
+            false => Err(ConfigErrors(errors)),
+        }
+    }
+}
+
+/// A setting's name with a suffix is no misspelling: a script may keep its own values in such variables.
+fn misspelling(variable: &str, value: &str) -> Option<ConfigError> {
+    let name = variable.strip_prefix(VARIABLE_PREFIX)?;
+    let has_suffix = node_variables().any(|known| name.starts_with(&known));
+    if value.is_empty() || has_suffix || is_known(name, value) {
+        return None;
+    }
+    let setting = nearest(&name.to_ascii_uppercase(), node_variables())?;
+    Some(ConfigError::general(format!(
+        "{} looks like a misspelled setting: rename it to {VARIABLE_PREFIX}{setting}, or remove it",
+        variable.escape_debug()
+    )))
+}
+
+/// Whether a node, a client, a test or Kubernetes uses this name.
+fn is_known(name: &str, value: &str) -> bool {
+    node_variables().any(|known| known == name)
+        || OF_CLIENTS.contains(&name)
+        || name.starts_with("TEST_")
+        || name == "BINARY"
+        || is_service_link(name, value)
 }
 
 /// No warning shows a value, because it may be a secret.
@@ -45,12 +85,7 @@ fn warning(variable: &str, value: &str) -> Option<String> {
     if let Some((syntax, remedy)) = stray_syntax(value).zip(remedy_for_stray_syntax(name)) {
         return Some(format!("{variable} has {syntax} in its value; {remedy}"));
     }
-    let is_for_tests = name.starts_with("TEST_") || name == "BINARY";
-    if node_variables().any(|known| known == name)
-        || OF_CLIENTS.contains(&name)
-        || is_for_tests
-        || is_service_link(name, value)
-    {
+    if is_known(name, value) {
         return None;
     }
     let suggestion = nearest(&name.to_ascii_uppercase(), node_variables())
@@ -137,6 +172,34 @@ mod tests {
             assert_eq!(warnings(&format!("{wrong}=secret")), expected);
         }
         assert!(warnings("PORT=7100").ends_with("ignores it"));
+    }
+
+    #[test]
+    fn only_a_misspelling_is_an_error() {
+        let check = |name: &str, value: &str| {
+            let variable = (format!("FENCEPOST_{name}"), value.to_owned());
+            let sources = Sources::default().with_environment([variable]);
+            sources.check_spelling().map_err(|error| error.to_string())
+        };
+        for (wrong, right) in [
+            ("JION", "JOIN"),
+            ("join", "JOIN"),
+            ("AUDITLOG", "AUDIT_LOG"),
+            ("MAX_CONNECTION", "MAX_CONNECTIONS"),
+        ] {
+            let error = check(wrong, "1").unwrap_err();
+            assert!(error.contains(&format!("to FENCEPOST_{right},")), "{error}");
+        }
+        for (name, value) in [
+            ("JION", ""),
+            ("ISSUER_NAME", "a"),
+            ("DATA_DIR2", "a"),
+            ("VERSION", "1"),
+            ("PEER_PORT", "tcp://10.0.0.1:7200"),
+            ("PEER_SERVICE_HOST", "10.0.0.1"),
+        ] {
+            assert_eq!(check(name, value), Ok(()));
+        }
     }
 
     #[test]
