@@ -5,7 +5,7 @@
 [[ -n ${FENCEPOST_TEST_BINARY:-} ]] || (cd "${root:?}" && cargo build --release --locked --bin fencepost)
 fencepost=$(realpath -e "${FENCEPOST_TEST_BINARY:-${CARGO_TARGET_DIR:-$root/target}/release/fencepost}")
 unset "${!FENCEPOST@}"
-export FENCEPOST_ENDPOINTS=127.0.0.1:27101,127.0.0.1:27102,127.0.0.1:27103
+export FENCEPOST_JOIN=false FENCEPOST_ENDPOINTS=127.0.0.1:27101,127.0.0.1:27102,127.0.0.1:27103
 scratch=$(mktemp -d "${scratch_parent:-/var/tmp}/fencepost-bench.XXXXXX")
 trap 'stop_jobs; rm -rf "$scratch"' EXIT
 cd "$scratch" || exit

@@ -19,7 +19,8 @@ x-settings: &settings
   FENCEPOST_HTTP_LISTEN: 0.0.0.0:7300
   FENCEPOST_PEERS: 1=node-1:7200,2=node-2:7200,3=node-3:7200
   FENCEPOST_AUTO_REPLACE: "true"
-  # Once the cluster has formed, "true" keeps nodes with empty volumes from forming a new one.
+  # Empty nodes form a cluster by themselves, with all locks free. If the locks matter, remove this line, and run
+  # `fencepost cluster form` after the first start.
   FENCEPOST_JOIN: "false"
   FENCEPOST_INSECURE: "true"
 

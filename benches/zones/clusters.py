@@ -222,6 +222,8 @@ class Fencepost(CommandLineCluster):
             security = ["--tls-cert=node.pem", "--tls-key=node-key.pem", "--tls-ca=ca.pem"]
             security.append(f"--access-file=access-{zone}.toml")
         return [
+            "env",
+            "FENCEPOST_JOIN=false",
             str(programs.fencepost()),
             "serve",
             f"--node-id={zone}",

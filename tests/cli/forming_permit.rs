@@ -6,8 +6,6 @@ use fencepost_server::store::AUTOMATIC_PERMIT;
 use fencepost_testing::nodes::{Cluster, pages};
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 
-const FORBIDDEN: &str = "`join` forbids a new cluster";
-
 fn permit(cluster: &Cluster, node: u64) -> PathBuf {
     cluster.layout.data_dir(node).join("MAY-FORM")
 }
@@ -35,7 +33,7 @@ async fn wait_until_permit_ends(cluster: &Cluster, node: u64) {
 }
 
 /// Waits until the node gives this reason why it is not ready.
-async fn wait_for_reason(cluster: &Cluster, node: u64, text: &str) {
+pub(crate) async fn wait_for_reason(cluster: &Cluster, node: u64, text: &str) {
     eventually(text, TIMEOUT, async || {
         let page = pages::get(cluster.layout.http_address(node), "/readyz").await;
         page.ok().filter(|(_, reason)| reason.contains(text))
@@ -61,7 +59,7 @@ async fn nodes_with_join_form_a_cluster_only_once() {
         cluster.lose_volume(node);
     }
     (1..=3).for_each(|node| start(&mut cluster, node, &[1, 2, 3]));
-    wait_for_reason(&cluster, 1, FORBIDDEN).await;
+    wait_for_reason(&cluster, 1, "forms no cluster by itself").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -80,8 +78,10 @@ async fn machines_that_are_reinstalled_in_turn_form_no_second_cluster() {
     }
     // These processes were started with a permit.
     for node in 1..=3 {
-        wait_for_reason(&cluster, node, FORBIDDEN).await;
+        wait_for_reason(&cluster, node, "because it has seen one").await;
     }
+    let output = cluster.run_command(&["cluster", "form"]).await;
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
 
     // As `--new-cluster` does.
     for node in 1..=3 {

@@ -111,6 +111,7 @@ async fn expect_old_rules_after(replace: fn(&Path), why: &str) {
     let mut node = Running::start(
         fencepost_testing::binary::fencepost(&[])
             .args(serve.split(' '))
+            .env("FENCEPOST_JOIN", "false")
             .current_dir(dir.path()),
     );
     let whoami = format!(

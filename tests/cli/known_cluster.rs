@@ -23,8 +23,8 @@ async fn form(directory: &Path, ports: &Cluster, data: &str) -> (Process, Run) {
         "serve --config settings.toml --data-dir {data} --peers 1={peer} --http-listen {http} --tls-ca ca.pem \
          --tls-cert {host}.pem --tls-key {host}-key.pem --access-file access.toml"
     );
-    let node =
-        Process::spawn(fencepost(&Vec::from_iter(command.split(' '))).current_dir(directory));
+    let mut serve = fencepost(&Vec::from_iter(command.split(' ')));
+    let node = Process::spawn(serve.env("FENCEPOST_JOIN", "false").current_dir(directory));
     let status = eventually("a cluster forms", TIMEOUT, async || {
         let status = run(directory, "cluster status --dir .").await;
         (status.code == Some(0)).then_some(status)

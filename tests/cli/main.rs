@@ -20,6 +20,7 @@ mod dev_listen;
 mod failures;
 mod fake_cluster;
 mod follow_members;
+mod forming;
 mod forming_permit;
 mod guard_login;
 mod guard_redis;

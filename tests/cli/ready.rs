@@ -21,7 +21,7 @@ fn start_node(directory: &Path, size: u8, settings: &str) -> Running {
     let peers: Vec<_> = peers.map(|(peer, id)| format!("{id}={peer}")).collect();
     let file = format!(
         "node_id = 1\ndata_dir = 'data'\nissuer = 'orders'\nlisten = '127.0.0.1:0'\n\
-         peer_listen = '{}'\npeers = '{}'\n{settings}",
+         peer_listen = '{}'\npeers = '{}'\njoin = false\n{settings}",
         addresses[0],
         peers.join(",")
     );
@@ -141,6 +141,7 @@ async fn the_wildcard_of_ipv6_also_works_on_a_kernel_without_it() {
         "serve --data-dir data --insecure --listen 127.0.0.1:0 --peer-listen 127.0.0.1:{peer} --peers 1=127.0.0.1:{peer}"
     );
     let mut serve = fencepost(&Vec::from_iter(serve.split(' ')));
+    serve.env("FENCEPOST_JOIN", "false");
     let mut node = Running::start(serve.envs(variables).current_dir(&directory));
     node.wait_for(r#""http":"0.0.0.0:"#);
     eventually("the node is ready", PATIENCE, async || {

@@ -9,6 +9,7 @@ fn a_node_and_a_holder_warn_about_a_slewed_clock() {
     let [client, peer, http] = [(); 3].map(|()| format!("127.0.0.1:{}", ports::free()));
     let mut serve = fencepost(&["serve", "--node-id", "1", "--free-space-floor", "0"]);
     serve
+        .env("FENCEPOST_JOIN", "false")
         .args(["--listen", &client, "--http-listen", &http])
         .args(["--peer-listen", &peer, "--peers", &format!("1={peer}")])
         .arg("--data-dir")

@@ -27,7 +27,7 @@ fn a_blank_node_that_has_seen_a_cluster_forms_no_other() {
         let shell = unpack(&archive);
         // As the only initial member, it needs no other node to form a cluster.
         let peer = format!("127.0.0.1:{}", ports::free());
-        let mut node = shell.start(&format!(
+        let mut node = shell.start_forming(&format!(
             "{SERVE} --node-id 3 --data-dir blank --listen 127.0.0.1:0 --peer-listen {peer} --peers 3={peer}"
         ));
         node.wait_for("forms no cluster, because it has seen one");
@@ -44,7 +44,7 @@ fn a_directory_notices_another_cluster_and_its_bundles_stay_marked() {
         let nodes: toml::Table = read(&shell.path("prod/nodes.toml")).parse().unwrap();
         let host = nodes["1"].as_str().unwrap();
         let peer = format!("{host}:{}", ports::free());
-        let mut node = shell.start(&format!(
+        let mut node = shell.start_forming(&format!(
             "{SERVE} --data-dir second --listen {host}:0 --peer-listen {peer} --peers 1={peer} --tls-ca prod/ca.pem \
              --tls-cert prod/{host}.pem --tls-key prod/{host}-key.pem --access-file prod/access.toml"
         ));

@@ -90,7 +90,7 @@ replace_node() {
 }
 
 exec >/dev/null
-for id in 1 2 3; do start "$id" --peers "1=$ip:17201,2=$ip:17202,3=$ip:17203"; done
+for id in 1 2 3; do FENCEPOST_JOIN=false start "$id" --peers "1=$ip:17201,2=$ip:17202,3=$ip:17203"; done
 await .leader status
 use_locks snapshot
 # The new membership is in the snapshot of one archive, and in the log of the other.

@@ -30,7 +30,7 @@ await() {
 
 # start ID DIRECTORY
 start() {
-    "$binary" serve --node-id "$1" --data-dir "$2" --issuer prod --listen "$ip:1710$1" --peer-listen "$ip:1720$1" \
+    FENCEPOST_JOIN=false "$binary" serve --node-id "$1" --data-dir "$2" --issuer prod --listen "$ip:1710$1" --peer-listen "$ip:1720$1" \
         --peers "1=$ip:17201,2=$ip:17202,3=$ip:17203" &
 }
 
@@ -44,7 +44,7 @@ exec >/dev/null
 # The keys are only for tests, and the certificates must not expire.
 "$binary" cluster init --issuer prod --days 36500 --dir prod "$ip"
 printf '%s\n' "issuer = 'prod'" "listen = '$ip:17100'" "peer_listen = '$ip:17200'" >prod/settings.toml
-"$binary" serve --config prod/settings.toml --data-dir single --peers "1=$ip:17200" --tls-ca prod/ca.pem \
+FENCEPOST_JOIN=false "$binary" serve --config prod/settings.toml --data-dir single --peers "1=$ip:17200" --tls-ca prod/ca.pem \
     --tls-cert "prod/$ip.pem" --tls-key "prod/$ip-key.pem" --access-file prod/access.toml &
 "$binary" list --endpoints "$ip:17100" --ca prod/ca.pem --cert prod/ops.pem --key prod/ops-key.pem --timeout 60s
 "$binary" cluster status --dir prod

@@ -15,7 +15,7 @@ trap 'jobs -pr | xargs -r kill; wait; rm -rf "$work"' EXIT
 cd "$work"
 unset "${!FENCEPOST_@}"
 
-"$binary" serve --data-dir node --listen "$ip:17100" --peer-listen "$ip:17200" --http-listen "$ip:0" --peers "1=$ip:17200" \
+FENCEPOST_JOIN=false "$binary" serve --data-dir node --listen "$ip:17100" --peer-listen "$ip:17200" --http-listen "$ip:0" --peers "1=$ip:17200" \
     --free-space-floor 0 --log-level error >/dev/null &
 export FENCEPOST_ENDPOINTS=$ip:17100 FENCEPOST_TIMEOUT=60s
 for side in exclusive shared; do

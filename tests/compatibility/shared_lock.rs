@@ -39,7 +39,7 @@ impl Resources {
 fn start_node() -> (Shell, Running, String) {
     let mut shell = Shell::new(binary::path());
     let peer = format!("127.0.0.1:{}", ports::free());
-    let mut node = shell.start(&format!(
+    let mut node = shell.start_forming(&format!(
         "serve --data-dir node --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --free-space-floor 0 \
          --peer-listen {peer} --peers 1={peer}"
     ));

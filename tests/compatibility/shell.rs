@@ -39,6 +39,11 @@ impl Shell {
         Running::start(&mut self.command(line))
     }
 
+    /// Starts a node that forms its cluster unasked, as those of all releases can.
+    pub(crate) fn start_forming(&self, line: &str) -> Running {
+        Running::start(self.command(line).env("FENCEPOST_JOIN", "false"))
+    }
+
     /// The standard output of a command that must succeed.
     pub(crate) fn text(&self, line: &str) -> String {
         let output = self.command(line).output().unwrap();

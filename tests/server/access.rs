@@ -151,6 +151,10 @@ async fn call_locks(all: &mut Refusals, mut locks: LocksClient<Channel>, name: &
 async fn call_membership(all: &mut Refusals, mut membership: MembershipClient<Channel>) {
     call!(
         all,
+        membership.form_cluster("FormCluster", FormClusterRequest {})
+    );
+    call!(
+        all,
         membership.update_node(
             "UpdateNode",
             UpdateNodeRequest {
@@ -402,6 +406,7 @@ async fn each_method_needs_its_permission() {
         let operators = methods(Some("ops"), "orders/42").await;
         let operating = [
             "AddNode",
+            "FormCluster",
             "Promote",
             "RaiseFloor",
             "RemoveNode",

@@ -56,6 +56,7 @@ impl Nodes {
                 ("node-id", (n + 1).to_string()),
                 ("data-dir", data_dir.display().to_string()),
                 ("peers", peers.clone()),
+                ("join", "false".to_owned()),
                 ("listen", format!("127.0.0.1:{}", ports::free())),
                 ("peer-listen", format!("127.0.0.1:{port}")),
                 ("http-listen", format!("127.0.0.1:{}", ports::free())),

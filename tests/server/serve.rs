@@ -20,7 +20,11 @@ use crate::nodes::Nodes;
 pub(crate) fn with_flags(nodes: &Nodes, n: usize) -> Command {
     let mut command = fencepost(&["serve"]);
     for (name, value) in &nodes.slots[n].flags {
-        command.arg(format!("--{name}")).arg(value);
+        match name.as_str() {
+            // A flag can only turn a switch on.
+            "join" => command.env("FENCEPOST_JOIN", value),
+            _ => command.arg(format!("--{name}")).arg(value),
+        };
     }
     command
 }
@@ -219,7 +223,7 @@ fn damage_has_its_own_code_and_names_the_remedy() {
     std::fs::remove_dir_all(std::path::Path::new(nodes.flag(0, "data-dir")).join("log.sled"))
         .unwrap();
     let output = with_flags(&nodes, 0).output().unwrap();
-    ends_with(&output, 12, &["damaged", "remove-node 1", "--join"]);
+    ends_with(&output, 12, &["damaged", "remove-node 1", "add-node"]);
 }
 
 #[test]

@@ -2,14 +2,15 @@
 
 use std::{mem, time::Duration};
 
-use fencepost_proto::v1::{Member, Role};
+use fencepost_proto::v1::{FormClusterRequest, Member, Role, membership_client::MembershipClient};
 use fencepost_server::simulation::SimulatedDisk;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
+use tonic::Status;
 
 use crate::{
-    clients::node_clients,
-    control::{Condition, Host, PEER_PORT, address},
+    clients::{channel, node_clients},
+    control::{CLIENT_PORT, Condition, Host, PEER_PORT, address},
     faults::Nemesis,
     log,
 };
@@ -41,6 +42,22 @@ impl MemberChange {
     ];
 }
 
+/// Asks the node on `host` once to form the cluster.
+pub(crate) async fn request_forming(host: Host) -> Result<(), Status> {
+    let mut client = MembershipClient::new(channel(host, CLIENT_PORT, Duration::from_secs(10)));
+    client.form_cluster(FormClusterRequest {}).await.map(drop)
+}
+
+/// Repeats the operator's step until the founder has created the cluster, also if its response is lost.
+pub(crate) async fn form_cluster() {
+    while let Err(status) = request_forming(1).await {
+        if status.message().contains("node 1 belongs to cluster") {
+            return;
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
 impl Nemesis {
     pub(crate) async fn change_members(mut self, change: MemberChange) {
         let minority = usize::from(self.control.scenario.nodes / 2);
@@ -59,8 +76,6 @@ impl Nemesis {
                 self.replace(&hosts[..count]).await;
             }
             MemberChange::UnmountedDisks => {
-                // A blank node may hear of the cluster only from another blank one. Its error then advises mounting the volumes.
-                log::expect_error("If a cluster exists, mount the volumes");
                 let count = if self.rng.percent(50) {
                     hosts.len() - 1
                 } else {

@@ -109,7 +109,7 @@ fn settings(control: &Control, host: Host) -> Sources {
     }
     if is_new && !has_moved {
         flags.retain(|(name, _)| *name != "auto-replace");
-        flags.extend([("node-id", host.to_string()), ("join", "true".to_owned())]);
+        flags.push(("node-id", host.to_string()));
         for &(name, value) in control.new_node_flags.lock().unwrap().iter() {
             flags.retain(|(usual, _)| *usual != name);
             flags.push((name, value.to_owned()));

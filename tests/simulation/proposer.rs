@@ -22,6 +22,7 @@ async fn start_single_node(dir: &Path) -> Node {
         ("node-id", "1".to_owned()),
         ("data-dir", dir.join("node").display().to_string()),
         ("peers", format!("1={peer}")),
+        ("join", "false".to_owned()),
         ("peer-listen", peer),
         ("listen", address()),
         ("http-listen", address()),

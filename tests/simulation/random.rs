@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     faults::{Fault, Nemesis},
     judge, log,
-    members::MemberChange,
+    members::{self, MemberChange},
     scenario::Scenario,
     script::{POLL_INTERVAL, Script, expect},
     search::Test,
@@ -204,6 +204,7 @@ async fn lose_all_disks(script: &mut Script) {
     log::count(ALL_DISKS_LOST, 1);
     let hosts = script.control.node_hosts();
     script.nemesis.exchange_disks(&hosts, Vec::new()).await;
+    expect("a new cluster forms", members::form_cluster()).await;
     let info = script.probe().await;
     let history = RunHistory::new(script.clients.recorder.history(), Vec::new(), info);
     judge::apply_checks(&history, ["TOKEN-RT", "TOKEN-UNIQ", "RECOVERY"]);

@@ -19,6 +19,7 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::{
     control::{CLIENT_HOST, Control},
     log::{self, Findings},
+    members::form_cluster,
     scenario::Scenario,
     script::Script,
     system,
@@ -107,6 +108,7 @@ fn simulate(run: Run, steps: &AtomicU64) -> Report {
         holders.collect(),
         &rng.fork(3),
     );
+    world.runtime(CLIENT_HOST).spawn(form_cluster());
     let script = world.runtime(CLIENT_HOST).spawn((run.script)(script));
     while !script.is_finished() && !log::has_failed() {
         world.step();

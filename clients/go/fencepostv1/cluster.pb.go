@@ -1411,6 +1411,87 @@ func (x *TransferLeaderResponse) GetLeader() *Leader {
 	return nil
 }
 
+type FormClusterRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormClusterRequest) Reset() {
+	*x = FormClusterRequest{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormClusterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormClusterRequest) ProtoMessage() {}
+
+func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormClusterRequest.ProtoReflect.Descriptor instead.
+func (*FormClusterRequest) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{18}
+}
+
+type FormClusterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Has the id of the new cluster, which has no leader yet.
+	Header        *ResponseHeader `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormClusterResponse) Reset() {
+	*x = FormClusterResponse{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormClusterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormClusterResponse) ProtoMessage() {}
+
+func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormClusterResponse.ProtoReflect.Descriptor instead.
+func (*FormClusterResponse) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *FormClusterResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
 type UpdateNodeRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -1427,7 +1508,7 @@ type UpdateNodeRequest struct {
 
 func (x *UpdateNodeRequest) Reset() {
 	*x = UpdateNodeRequest{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[18]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1439,7 +1520,7 @@ func (x *UpdateNodeRequest) String() string {
 func (*UpdateNodeRequest) ProtoMessage() {}
 
 func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[18]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1452,7 +1533,7 @@ func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodeRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodeRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UpdateNodeRequest) GetNodeId() uint64 {
@@ -1485,7 +1566,7 @@ type UpdateNodeResponse struct {
 
 func (x *UpdateNodeResponse) Reset() {
 	*x = UpdateNodeResponse{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[19]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1497,7 +1578,7 @@ func (x *UpdateNodeResponse) String() string {
 func (*UpdateNodeResponse) ProtoMessage() {}
 
 func (x *UpdateNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[19]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1510,7 +1591,7 @@ func (x *UpdateNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodeResponse.ProtoReflect.Descriptor instead.
 func (*UpdateNodeResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UpdateNodeResponse) GetHeader() *ResponseHeader {
@@ -1529,7 +1610,7 @@ type ReplaceNodeRequest struct {
 
 func (x *ReplaceNodeRequest) Reset() {
 	*x = ReplaceNodeRequest{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[20]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1541,7 +1622,7 @@ func (x *ReplaceNodeRequest) String() string {
 func (*ReplaceNodeRequest) ProtoMessage() {}
 
 func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[20]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1554,7 +1635,7 @@ func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReplaceNodeRequest) GetNodeId() uint64 {
@@ -1578,7 +1659,7 @@ type ReplaceNodeResponse struct {
 
 func (x *ReplaceNodeResponse) Reset() {
 	*x = ReplaceNodeResponse{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[21]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1671,7 @@ func (x *ReplaceNodeResponse) String() string {
 func (*ReplaceNodeResponse) ProtoMessage() {}
 
 func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[21]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1684,7 @@ func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReplaceNodeResponse) GetHeader() *ResponseHeader {
@@ -1764,7 +1845,10 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\"|\n" +
 	"\x16TransferLeaderResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12,\n" +
-	"\x06leader\x18\x02 \x01(\v2\x14.fencepost.v1.LeaderR\x06leader\"y\n" +
+	"\x06leader\x18\x02 \x01(\v2\x14.fencepost.v1.LeaderR\x06leader\"\x14\n" +
+	"\x12FormClusterRequest\"K\n" +
+	"\x13FormClusterResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\"y\n" +
 	"\x11UpdateNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\x12(\n" +
@@ -1796,9 +1880,10 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\aPromote\x12\x1c.fencepost.v1.PromoteRequest\x1a\x1d.fencepost.v1.PromoteResponse\x12O\n" +
 	"\n" +
 	"RemoveNode\x12\x1f.fencepost.v1.RemoveNodeRequest\x1a .fencepost.v1.RemoveNodeResponse\x12[\n" +
-	"\x0eTransferLeader\x12#.fencepost.v1.TransferLeaderRequest\x1a$.fencepost.v1.TransferLeaderResponse2\xb1\x01\n" +
+	"\x0eTransferLeader\x12#.fencepost.v1.TransferLeaderRequest\x1a$.fencepost.v1.TransferLeaderResponse2\x85\x02\n" +
 	"\n" +
-	"Membership\x12O\n" +
+	"Membership\x12R\n" +
+	"\vFormCluster\x12 .fencepost.v1.FormClusterRequest\x1a!.fencepost.v1.FormClusterResponse\x12O\n" +
 	"\n" +
 	"UpdateNode\x12\x1f.fencepost.v1.UpdateNodeRequest\x1a .fencepost.v1.UpdateNodeResponse\x12R\n" +
 	"\vReplaceNode\x12 .fencepost.v1.ReplaceNodeRequest\x1a!.fencepost.v1.ReplaceNodeResponseB\x1aZ\x18fencepost/v1;fencepostv1b\x06proto3"
@@ -1816,7 +1901,7 @@ func file_fencepost_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_fencepost_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_fencepost_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_fencepost_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_fencepost_v1_cluster_proto_goTypes = []any{
 	(Role)(0),                      // 0: fencepost.v1.Role
 	(*StatusRequest)(nil),          // 1: fencepost.v1.StatusRequest
@@ -1837,58 +1922,63 @@ var file_fencepost_v1_cluster_proto_goTypes = []any{
 	(*RemoveNodeResponse)(nil),     // 16: fencepost.v1.RemoveNodeResponse
 	(*TransferLeaderRequest)(nil),  // 17: fencepost.v1.TransferLeaderRequest
 	(*TransferLeaderResponse)(nil), // 18: fencepost.v1.TransferLeaderResponse
-	(*UpdateNodeRequest)(nil),      // 19: fencepost.v1.UpdateNodeRequest
-	(*UpdateNodeResponse)(nil),     // 20: fencepost.v1.UpdateNodeResponse
-	(*ReplaceNodeRequest)(nil),     // 21: fencepost.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),    // 22: fencepost.v1.ReplaceNodeResponse
-	(*ResponseHeader)(nil),         // 23: fencepost.v1.ResponseHeader
-	(*Ended)(nil),                  // 24: fencepost.v1.Ended
-	(*Unknown)(nil),                // 25: fencepost.v1.Unknown
-	(*Leader)(nil),                 // 26: fencepost.v1.Leader
+	(*FormClusterRequest)(nil),     // 19: fencepost.v1.FormClusterRequest
+	(*FormClusterResponse)(nil),    // 20: fencepost.v1.FormClusterResponse
+	(*UpdateNodeRequest)(nil),      // 21: fencepost.v1.UpdateNodeRequest
+	(*UpdateNodeResponse)(nil),     // 22: fencepost.v1.UpdateNodeResponse
+	(*ReplaceNodeRequest)(nil),     // 23: fencepost.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),    // 24: fencepost.v1.ReplaceNodeResponse
+	(*ResponseHeader)(nil),         // 25: fencepost.v1.ResponseHeader
+	(*Ended)(nil),                  // 26: fencepost.v1.Ended
+	(*Unknown)(nil),                // 27: fencepost.v1.Unknown
+	(*Leader)(nil),                 // 28: fencepost.v1.Leader
 }
 var file_fencepost_v1_cluster_proto_depIdxs = []int32{
-	23, // 0: fencepost.v1.StatusResponse.header:type_name -> fencepost.v1.ResponseHeader
+	25, // 0: fencepost.v1.StatusResponse.header:type_name -> fencepost.v1.ResponseHeader
 	0,  // 1: fencepost.v1.StatusResponse.role:type_name -> fencepost.v1.Role
 	3,  // 2: fencepost.v1.StatusResponse.members:type_name -> fencepost.v1.Member
-	23, // 3: fencepost.v1.WhoAmIResponse.header:type_name -> fencepost.v1.ResponseHeader
-	23, // 4: fencepost.v1.RevokeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	25, // 3: fencepost.v1.WhoAmIResponse.header:type_name -> fencepost.v1.ResponseHeader
+	25, // 4: fencepost.v1.RevokeResponse.header:type_name -> fencepost.v1.ResponseHeader
 	8,  // 5: fencepost.v1.RevokeResponse.revoked:type_name -> fencepost.v1.Revoked
-	24, // 6: fencepost.v1.RevokeResponse.ended:type_name -> fencepost.v1.Ended
-	25, // 7: fencepost.v1.RevokeResponse.unknown:type_name -> fencepost.v1.Unknown
-	23, // 8: fencepost.v1.RaiseFloorResponse.header:type_name -> fencepost.v1.ResponseHeader
-	23, // 9: fencepost.v1.AddNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	26, // 6: fencepost.v1.RevokeResponse.ended:type_name -> fencepost.v1.Ended
+	27, // 7: fencepost.v1.RevokeResponse.unknown:type_name -> fencepost.v1.Unknown
+	25, // 8: fencepost.v1.RaiseFloorResponse.header:type_name -> fencepost.v1.ResponseHeader
+	25, // 9: fencepost.v1.AddNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
 	3,  // 10: fencepost.v1.AddNodeResponse.member:type_name -> fencepost.v1.Member
-	23, // 11: fencepost.v1.PromoteResponse.header:type_name -> fencepost.v1.ResponseHeader
-	23, // 12: fencepost.v1.RemoveNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
-	23, // 13: fencepost.v1.TransferLeaderResponse.header:type_name -> fencepost.v1.ResponseHeader
-	26, // 14: fencepost.v1.TransferLeaderResponse.leader:type_name -> fencepost.v1.Leader
-	23, // 15: fencepost.v1.UpdateNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
-	23, // 16: fencepost.v1.ReplaceNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
-	1,  // 17: fencepost.v1.Cluster.Status:input_type -> fencepost.v1.StatusRequest
-	4,  // 18: fencepost.v1.Cluster.WhoAmI:input_type -> fencepost.v1.WhoAmIRequest
-	6,  // 19: fencepost.v1.Cluster.Revoke:input_type -> fencepost.v1.RevokeRequest
-	9,  // 20: fencepost.v1.Cluster.RaiseFloor:input_type -> fencepost.v1.RaiseFloorRequest
-	11, // 21: fencepost.v1.Cluster.AddNode:input_type -> fencepost.v1.AddNodeRequest
-	13, // 22: fencepost.v1.Cluster.Promote:input_type -> fencepost.v1.PromoteRequest
-	15, // 23: fencepost.v1.Cluster.RemoveNode:input_type -> fencepost.v1.RemoveNodeRequest
-	17, // 24: fencepost.v1.Cluster.TransferLeader:input_type -> fencepost.v1.TransferLeaderRequest
-	19, // 25: fencepost.v1.Membership.UpdateNode:input_type -> fencepost.v1.UpdateNodeRequest
-	21, // 26: fencepost.v1.Membership.ReplaceNode:input_type -> fencepost.v1.ReplaceNodeRequest
-	2,  // 27: fencepost.v1.Cluster.Status:output_type -> fencepost.v1.StatusResponse
-	5,  // 28: fencepost.v1.Cluster.WhoAmI:output_type -> fencepost.v1.WhoAmIResponse
-	7,  // 29: fencepost.v1.Cluster.Revoke:output_type -> fencepost.v1.RevokeResponse
-	10, // 30: fencepost.v1.Cluster.RaiseFloor:output_type -> fencepost.v1.RaiseFloorResponse
-	12, // 31: fencepost.v1.Cluster.AddNode:output_type -> fencepost.v1.AddNodeResponse
-	14, // 32: fencepost.v1.Cluster.Promote:output_type -> fencepost.v1.PromoteResponse
-	16, // 33: fencepost.v1.Cluster.RemoveNode:output_type -> fencepost.v1.RemoveNodeResponse
-	18, // 34: fencepost.v1.Cluster.TransferLeader:output_type -> fencepost.v1.TransferLeaderResponse
-	20, // 35: fencepost.v1.Membership.UpdateNode:output_type -> fencepost.v1.UpdateNodeResponse
-	22, // 36: fencepost.v1.Membership.ReplaceNode:output_type -> fencepost.v1.ReplaceNodeResponse
-	27, // [27:37] is the sub-list for method output_type
-	17, // [17:27] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	25, // 11: fencepost.v1.PromoteResponse.header:type_name -> fencepost.v1.ResponseHeader
+	25, // 12: fencepost.v1.RemoveNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	25, // 13: fencepost.v1.TransferLeaderResponse.header:type_name -> fencepost.v1.ResponseHeader
+	28, // 14: fencepost.v1.TransferLeaderResponse.leader:type_name -> fencepost.v1.Leader
+	25, // 15: fencepost.v1.FormClusterResponse.header:type_name -> fencepost.v1.ResponseHeader
+	25, // 16: fencepost.v1.UpdateNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	25, // 17: fencepost.v1.ReplaceNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	1,  // 18: fencepost.v1.Cluster.Status:input_type -> fencepost.v1.StatusRequest
+	4,  // 19: fencepost.v1.Cluster.WhoAmI:input_type -> fencepost.v1.WhoAmIRequest
+	6,  // 20: fencepost.v1.Cluster.Revoke:input_type -> fencepost.v1.RevokeRequest
+	9,  // 21: fencepost.v1.Cluster.RaiseFloor:input_type -> fencepost.v1.RaiseFloorRequest
+	11, // 22: fencepost.v1.Cluster.AddNode:input_type -> fencepost.v1.AddNodeRequest
+	13, // 23: fencepost.v1.Cluster.Promote:input_type -> fencepost.v1.PromoteRequest
+	15, // 24: fencepost.v1.Cluster.RemoveNode:input_type -> fencepost.v1.RemoveNodeRequest
+	17, // 25: fencepost.v1.Cluster.TransferLeader:input_type -> fencepost.v1.TransferLeaderRequest
+	19, // 26: fencepost.v1.Membership.FormCluster:input_type -> fencepost.v1.FormClusterRequest
+	21, // 27: fencepost.v1.Membership.UpdateNode:input_type -> fencepost.v1.UpdateNodeRequest
+	23, // 28: fencepost.v1.Membership.ReplaceNode:input_type -> fencepost.v1.ReplaceNodeRequest
+	2,  // 29: fencepost.v1.Cluster.Status:output_type -> fencepost.v1.StatusResponse
+	5,  // 30: fencepost.v1.Cluster.WhoAmI:output_type -> fencepost.v1.WhoAmIResponse
+	7,  // 31: fencepost.v1.Cluster.Revoke:output_type -> fencepost.v1.RevokeResponse
+	10, // 32: fencepost.v1.Cluster.RaiseFloor:output_type -> fencepost.v1.RaiseFloorResponse
+	12, // 33: fencepost.v1.Cluster.AddNode:output_type -> fencepost.v1.AddNodeResponse
+	14, // 34: fencepost.v1.Cluster.Promote:output_type -> fencepost.v1.PromoteResponse
+	16, // 35: fencepost.v1.Cluster.RemoveNode:output_type -> fencepost.v1.RemoveNodeResponse
+	18, // 36: fencepost.v1.Cluster.TransferLeader:output_type -> fencepost.v1.TransferLeaderResponse
+	20, // 37: fencepost.v1.Membership.FormCluster:output_type -> fencepost.v1.FormClusterResponse
+	22, // 38: fencepost.v1.Membership.UpdateNode:output_type -> fencepost.v1.UpdateNodeResponse
+	24, // 39: fencepost.v1.Membership.ReplaceNode:output_type -> fencepost.v1.ReplaceNodeResponse
+	29, // [29:40] is the sub-list for method output_type
+	18, // [18:29] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_fencepost_v1_cluster_proto_init() }
@@ -1904,7 +1994,7 @@ func file_fencepost_v1_cluster_proto_init() {
 		(*RevokeResponse_Ended)(nil),
 		(*RevokeResponse_Unknown)(nil),
 	}
-	file_fencepost_v1_cluster_proto_msgTypes[21].OneofWrappers = []any{
+	file_fencepost_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{
 		(*ReplaceNodeResponse_NewNodeId)(nil),
 		(*ReplaceNodeResponse_WaitingFor)(nil),
 	}
@@ -1914,7 +2004,7 @@ func file_fencepost_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fencepost_v1_cluster_proto_rawDesc), len(file_fencepost_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

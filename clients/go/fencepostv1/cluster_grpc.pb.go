@@ -45,7 +45,7 @@ type ClusterClient interface {
 	// Makes all future tokens greater than a number, for instance than the tokens of a system that you migrate
 	// from. It never lowers anything.
 	RaiseFloor(ctx context.Context, in *RaiseFloorRequest, opts ...grpc.CallOption) (*RaiseFloorResponse, error)
-	// Adds a running, blank node (started with `--join`) as a learner: it receives the log but has no vote.
+	// Adds a running, blank node as a learner: it receives the log but has no vote.
 	// Node ids are never reused. Watch its progress with Status, then promote it.
 	AddNode(ctx context.Context, in *AddNodeRequest, opts ...grpc.CallOption) (*AddNodeResponse, error)
 	// Gives a vote to a learner that has caught up.
@@ -157,7 +157,7 @@ type ClusterServer interface {
 	// Makes all future tokens greater than a number, for instance than the tokens of a system that you migrate
 	// from. It never lowers anything.
 	RaiseFloor(context.Context, *RaiseFloorRequest) (*RaiseFloorResponse, error)
-	// Adds a running, blank node (started with `--join`) as a learner: it receives the log but has no vote.
+	// Adds a running, blank node as a learner: it receives the log but has no vote.
 	// Node ids are never reused. Watch its progress with Status, then promote it.
 	AddNode(context.Context, *AddNodeRequest) (*AddNodeResponse, error)
 	// Gives a vote to a learner that has caught up.
@@ -410,6 +410,7 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Membership_FormCluster_FullMethodName = "/fencepost.v1.Membership/FormCluster"
 	Membership_UpdateNode_FullMethodName  = "/fencepost.v1.Membership/UpdateNode"
 	Membership_ReplaceNode_FullMethodName = "/fencepost.v1.Membership/ReplaceNode"
 )
@@ -418,8 +419,12 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Repairs of members.
+// Forming a cluster, and repairs of members.
 type MembershipClient interface {
+	// Forms a new cluster of the nodes in the setting `peers`. Only the one with the lowest id does that, and the call is never
+	// forwarded. REFUSED unless all of them are blank, have seen no cluster, and have the same list. NO_LEADER says what the
+	// node waits for: repeat the call.
+	FormCluster(ctx context.Context, in *FormClusterRequest, opts ...grpc.CallOption) (*FormClusterResponse, error)
 	// Changes the peer address of a member. Refused unless the member no longer answers at its old address, its data
 	// directory answers at the new one, and all other voters answer.
 	UpdateNode(ctx context.Context, in *UpdateNodeRequest, opts ...grpc.CallOption) (*UpdateNodeResponse, error)
@@ -434,6 +439,16 @@ type membershipClient struct {
 
 func NewMembershipClient(cc grpc.ClientConnInterface) MembershipClient {
 	return &membershipClient{cc}
+}
+
+func (c *membershipClient) FormCluster(ctx context.Context, in *FormClusterRequest, opts ...grpc.CallOption) (*FormClusterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FormClusterResponse)
+	err := c.cc.Invoke(ctx, Membership_FormCluster_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 func (c *membershipClient) UpdateNode(ctx context.Context, in *UpdateNodeRequest, opts ...grpc.CallOption) (*UpdateNodeResponse, error) {
@@ -460,8 +475,12 @@ func (c *membershipClient) ReplaceNode(ctx context.Context, in *ReplaceNodeReque
 // All implementations must embed UnimplementedMembershipServer
 // for forward compatibility.
 //
-// Repairs of members.
+// Forming a cluster, and repairs of members.
 type MembershipServer interface {
+	// Forms a new cluster of the nodes in the setting `peers`. Only the one with the lowest id does that, and the call is never
+	// forwarded. REFUSED unless all of them are blank, have seen no cluster, and have the same list. NO_LEADER says what the
+	// node waits for: repeat the call.
+	FormCluster(context.Context, *FormClusterRequest) (*FormClusterResponse, error)
 	// Changes the peer address of a member. Refused unless the member no longer answers at its old address, its data
 	// directory answers at the new one, and all other voters answer.
 	UpdateNode(context.Context, *UpdateNodeRequest) (*UpdateNodeResponse, error)
@@ -478,6 +497,9 @@ type MembershipServer interface {
 // pointer dereference when methods are called.
 type UnimplementedMembershipServer struct{}
 
+func (UnimplementedMembershipServer) FormCluster(context.Context, *FormClusterRequest) (*FormClusterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FormCluster not implemented")
+}
 func (UnimplementedMembershipServer) UpdateNode(context.Context, *UpdateNodeRequest) (*UpdateNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateNode not implemented")
 }
@@ -503,6 +525,24 @@ func RegisterMembershipServer(s grpc.ServiceRegistrar, srv MembershipServer) {
 		t.testEmbeddedByValue()
 	}
 	s.RegisterService(&Membership_ServiceDesc, srv)
+}
+
+func _Membership_FormCluster_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FormClusterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MembershipServer).FormCluster(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Membership_FormCluster_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MembershipServer).FormCluster(ctx, req.(*FormClusterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _Membership_UpdateNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -548,6 +588,10 @@ var Membership_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "fencepost.v1.Membership",
 	HandlerType: (*MembershipServer)(nil),
 	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "FormCluster",
+			Handler:    _Membership_FormCluster_Handler,
+		},
 		{
 			MethodName: "UpdateNode",
 			Handler:    _Membership_UpdateNode_Handler,

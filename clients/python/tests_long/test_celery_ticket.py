@@ -136,7 +136,8 @@ class System:
     def start_nodes(self, addresses: list[str]) -> dict[str, subprocess.Popen[bytes]]:
         clients, peers, pages = addresses[:3], addresses[3:6], addresses[6:]
         members = ",".join(f"{n + 1}={peer}" for n, peer in enumerate(peers))
-        command = [os.environ["FENCEPOST_BINARY"], "serve", "--issuer=test", f"--peers={members}"]
+        command = ["env", "FENCEPOST_JOIN=false", os.environ["FENCEPOST_BINARY"], "serve"]
+        command += ["--issuer=test", f"--peers={members}"]
         return {
             clients[n]: self.start(
                 *command,

@@ -36,9 +36,11 @@ TOML file (peer_listen). Flags override variables, variables override the file, 
 defaults.
 
 Examples:
-  fencepost serve --data-dir data --peers 1=127.0.0.1:7200                # a single node, to try it out
-  fencepost serve --config node-1.toml --check                            # prints the settings
-  fencepost serve --node-id 4 --data-dir data-4 --join --peers 1=host:7200 # then: fencepost cluster add-node
+  fencepost serve --data-dir data --peers 1=127.0.0.1:7200           # a single node; then: fencepost cluster form
+  fencepost serve --config node-1.toml --check                       # prints the settings
+  fencepost serve --node-id 4 --data-dir data-4 --peers 1=host:7200  # then: fencepost cluster add-node
+
+A node with an empty data directory waits for an operator. `fencepost dev` starts a cluster with one command.
 
 On SIGTERM, SIGINT or SIGHUP the node transfers leadership, finishes the calls in progress and exits with \
 code 0. A second signal ends it immediately. Under nohup on Linux, as in the systemd unit, it ignores SIGHUP.

@@ -11,7 +11,7 @@ use crate::base::address::Address;
 use crate::base::error::{Error, ErrorKind};
 use crate::base::outcome::RevokeOutcome;
 use crate::transport::method::{
-    AddNode, Method, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, ShowStatus,
+    AddNode, FormCluster, Method, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, ShowStatus,
     TransferLeader, TransferLeaderTo, UpdateNode, WhoAmI,
 };
 
@@ -222,6 +222,17 @@ impl Client {
             old_process_gone: true,
         };
         self.call_node::<UpdateNode, _>(address, request, |_| Ok(()))
+            .await
+    }
+
+    /// Asks the node at `address` to form a new cluster, without retries. Only the initial member with the lowest id does
+    /// that. The others make the same checks, and then fail with [`ErrorKind::Unavailable`].
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Refused`] unless all initial members are blank and have seen no cluster. The call is safe to repeat.
+    pub async fn form_cluster(&self, address: &Address) -> Result<(), Error> {
+        self.call_node::<FormCluster, _>(address, v1::FormClusterRequest {}, |_| Ok(()))
             .await
     }
 

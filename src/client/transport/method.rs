@@ -207,6 +207,11 @@ calls! {
     TransferLeaderTo = transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse, SlowIdempotent;
 }
 
+calls! {
+    MembershipClient, needs_leader = false:
+    FormCluster = form_cluster(FormClusterRequest) -> FormClusterResponse, SlowIdempotent;
+}
+
 // Both are safe to repeat, but the leader may first wait for a silent node, for longer than an attempt takes.
 calls! {
     MembershipClient, needs_leader = true:

@@ -2202,6 +2202,14 @@ pub struct TransferLeaderResponse {
     #[prost(message, optional, tag = "2")]
     pub leader: ::core::option::Option<Leader>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FormClusterRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FormClusterResponse {
+    /// Has the id of the new cluster, which has no leader yet.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateNodeRequest {
     #[prost(uint64, tag = "1")]
@@ -2469,7 +2477,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("fencepost.v1.Cluster", "RaiseFloor"));
             self.inner.unary(req, path, codec).await
         }
-        /// Adds a running, blank node (started with `--join`) as a learner: it receives the log but has no vote.
+        /// Adds a running, blank node as a learner: it receives the log but has no vote.
         /// Node ids are never reused. Watch its progress with Status, then promote it.
         pub async fn add_node(
             &mut self,
@@ -2610,7 +2618,7 @@ pub mod cluster_server {
             tonic::Response<super::RaiseFloorResponse>,
             tonic::Status,
         >;
-        /// Adds a running, blank node (started with `--join`) as a learner: it receives the log but has no vote.
+        /// Adds a running, blank node as a learner: it receives the log but has no vote.
         /// Node ids are never reused. Watch its progress with Status, then promote it.
         async fn add_node(
             &self,
@@ -3116,7 +3124,7 @@ pub mod membership_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Repairs of members.
+    /// Forming a cluster, and repairs of members.
     #[derive(Debug, Clone)]
     pub struct MembershipClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3197,6 +3205,33 @@ pub mod membership_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Forms a new cluster of the nodes in the setting `peers`. Only the one with the lowest id does that, and the call is never
+        /// forwarded. REFUSED unless all of them are blank, have seen no cluster, and have the same list. NO_LEADER says what the
+        /// node waits for: repeat the call.
+        pub async fn form_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FormClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FormClusterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBuffers::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/fencepost.v1.Membership/FormCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("fencepost.v1.Membership", "FormCluster"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Changes the peer address of a member. Refused unless the member no longer answers at its old address, its data
         /// directory answers at the new one, and all other voters answer.
         pub async fn update_node(
@@ -3265,6 +3300,16 @@ pub mod membership_server {
     /// Generated trait containing gRPC methods that should be implemented for use with MembershipServer.
     #[async_trait]
     pub trait Membership: std::marker::Send + std::marker::Sync + 'static {
+        /// Forms a new cluster of the nodes in the setting `peers`. Only the one with the lowest id does that, and the call is never
+        /// forwarded. REFUSED unless all of them are blank, have seen no cluster, and have the same list. NO_LEADER says what the
+        /// node waits for: repeat the call.
+        async fn form_cluster(
+            &self,
+            request: tonic::Request<super::FormClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FormClusterResponse>,
+            tonic::Status,
+        >;
         /// Changes the peer address of a member. Refused unless the member no longer answers at its old address, its data
         /// directory answers at the new one, and all other voters answer.
         async fn update_node(
@@ -3284,7 +3329,7 @@ pub mod membership_server {
             tonic::Status,
         >;
     }
-    /// Repairs of members.
+    /// Forming a cluster, and repairs of members.
     #[derive(Debug)]
     pub struct MembershipServer<T> {
         inner: Arc<T>,
@@ -3361,6 +3406,51 @@ pub mod membership_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
+                "/fencepost.v1.Membership/FormCluster" => {
+                    #[allow(non_camel_case_types)]
+                    struct FormClusterSvc<T: Membership>(pub Arc<T>);
+                    impl<
+                        T: Membership,
+                    > tonic::server::UnaryService<super::FormClusterRequest>
+                    for FormClusterSvc<T> {
+                        type Response = super::FormClusterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FormClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Membership>::form_cluster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FormClusterSvc(inner);
+                        let codec = crate::codec::SmallBuffers::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/fencepost.v1.Membership/UpdateNode" => {
                     #[allow(non_camel_case_types)]
                     struct UpdateNodeSvc<T: Membership>(pub Arc<T>);

@@ -34,32 +34,24 @@ impl Validator {
         data_dir: Option<&Path>,
     ) -> Option<ClusterSetup> {
         let may_form = |dir: &Path| dir.join(store::FORMING_PERMIT).exists() && is_blank(dir);
-        if joins && !data_dir.is_some_and(may_form) {
-            if !self.raw_values.contains_key("peers") {
-                if !data_dir.is_none_or(is_blank) {
-                    return Some(ClusterSetup::Join(BTreeMap::new()));
-                }
-                self.add_error(
-                    "peers",
-                    "is missing: the data directory belongs to no cluster yet. With --join, list \
-                     the members of the running cluster (--peers \
-                     1=host:7200,2=host:7200,3=host:7200). This node accepts no others",
-                );
-                return None;
-            }
-            return self.optional("peers", peers).map(ClusterSetup::Join);
-        }
+        let only_joins = joins && !data_dir.is_some_and(may_form);
         if !self.raw_values.contains_key("peers") {
+            if only_joins && !data_dir.is_none_or(is_blank) {
+                return Some(ClusterSetup::Join(BTreeMap::new()));
+            }
             let id = node_id.unwrap_or(1);
             self.add_error(
                 "peers",
                 format!(
-                    "is missing: list the founding nodes (--peers \
+                    "is missing: list the nodes of the cluster (--peers \
                      1=host:7200,2=host:7200,3=host:7200), or only this node for an experiment \
-                     (--peers {id}=127.0.0.1:7200), or use --join to join a running cluster"
+                     (--peers {id}=127.0.0.1:7200)"
                 ),
             );
             return None;
+        }
+        if only_joins {
+            return self.optional("peers", peers).map(ClusterSetup::Join);
         }
         let list = self.optional("peers", founding_nodes)?;
         if let Some(id) = node_id.filter(|id| !list.contains_key(id)) {
@@ -127,34 +119,23 @@ impl Validator {
                 .collect(),
         };
         let stored = stored_id(data_dir);
-        let ClusterSetup::Form(peers) = cluster_setup else {
-            let (listed_id, address) = own_entry(cluster_setup.peers(), &own_addresses).unzip();
-            if stored.or(listed_id).is_none() {
-                self.add_error(
-                    "node-id",
-                    format!(
-                        "is missing: with --join, a new node needs an id that the cluster has never \
-                         used, or its own peer address, {}, in --peers",
-                        own_addresses[0]
-                    ),
-                );
-            }
-            return Some((stored.or(listed_id)?, address));
-        };
-        let (listed_id, address) = own_entry(peers, &own_addresses).unzip();
+        let (listed_id, address) = own_entry(cluster_setup.peers(), &own_addresses).unzip();
         if listed_id.is_none() && stored.is_none() {
             self.add_error(
                 "peers",
                 format!(
                     "does not have the peer address of this node, {}, by which it finds its id: \
-                     correct the list, or set --peer-advertise to its entry there",
+                     correct the list, or set --peer-advertise to its entry there. A node that you \
+                     add may instead have a --node-id that the cluster has never used",
                     own_addresses[0]
                 ),
             );
         }
         let id = stored.or(listed_id)?;
         // A node that has replaced a founder is not one itself.
-        if listed_id.map_or(!peers.contains_key(&id), |listed| listed != id) {
+        if let ClusterSetup::Form(peers) = cluster_setup
+            && listed_id.map_or(!peers.contains_key(&id), |listed| listed != id)
+        {
             *cluster_setup = ClusterSetup::Join(std::mem::take(peers));
         }
         Some((id, address))
@@ -171,7 +152,7 @@ impl Validator {
             self.add_error(
                 "auto-replace",
                 "needs the other members in --peers: without them, a node with an empty data \
-                 directory cannot find its cluster, and may form a second cluster",
+                 directory cannot find its cluster",
             );
         }
     }

@@ -62,9 +62,9 @@ pub struct ConfigErrors(pub Vec<ConfigError>);
 /// How the node becomes part of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterSetup {
-    /// Form a new cluster with these founding nodes: node id to peer address, this node included.
+    /// Form a new cluster unasked, with these founding nodes: node id to peer address, this node included.
     Form(BTreeMap<u64, String>),
-    /// Never form a cluster, but wait until a running one adds this node. These are its members: node id to peer address.
+    /// Wait until an operator forms a cluster of these nodes, or their running cluster adds this one: node id to peer address.
     /// The list may be empty if the data directory already belongs to the cluster.
     Join(BTreeMap<u64, String>),
 }

@@ -214,7 +214,7 @@ pub const SETTINGS: &[Setting] = &[
         kind: SettingKind::Peers,
         group: CLUSTER,
         help: "The peer addresses of the nodes that form the cluster, this node included. List 1, \
-               3 or 5 nodes, and use the same list on all of them. With --join: those of the \
+               3 or 5 nodes, and use the same list on all of them. A node that you add lists the \
                present members. Use DNS names, so that IP addresses can change. The list is \
                needed only while the node belongs to no cluster; after that, the stored membership \
                applies.",
@@ -222,14 +222,15 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "join",
         placeholder: "",
-        default: Some("false"),
+        default: Some("true"),
         kind: SettingKind::Switch,
         group: CLUSTER,
-        help: "Never form a new cluster. Set it on all nodes once their cluster has formed, and on a \
-               node that you add. With an empty data directory, the node waits until `fencepost \
-               cluster add-node` adds it or it replaces a member, and accepts only calls of the \
-               members in --peers. A member also starts without --peers. A file MAY-FORM in an empty \
-               data directory lifts this setting. The node deletes it once it has seen a cluster.",
+        help: "Form no cluster without an operator. With an empty data directory, the node waits for \
+               `fencepost cluster form` or `add-node`, or replaces a member. It accepts only calls of \
+               the nodes in --peers. This is on by default. Turn it off only for tests, with \
+               FENCEPOST_JOIN=false: nodes that all start without their data then form a new cluster, \
+               and grant locks that are still in use. `fencepost cluster install` lifts it once, with \
+               the file MAY-FORM in the data directory.",
     },
     Setting {
         name: "auto-replace",

@@ -105,7 +105,7 @@ fn peers_may_be_a_table_in_the_file() {
     sources.flags.remove("peers");
     let text = "[peers]\n1 = \"a:7200\"\n2 = \"b:7200\"\n3 = \"c:7200\"\n";
     let config = Config::from_sources(&with_file(sources, text)).unwrap();
-    let ClusterSetup::Form(peers) = config.cluster_setup else {
+    let ClusterSetup::Join(peers) = config.cluster_setup else {
         panic!("founding nodes were listed");
     };
     assert_eq!(peers[&2], "b:7200");
@@ -202,16 +202,17 @@ fn a_wildcard_listen_address_needs_an_advertised_one() {
 
 #[test]
 fn a_node_either_forms_a_cluster_with_its_peers_or_joins_one() {
-    let message = error(&with_flag("peers", "7=127.0.0.1:7200"));
+    let mut sources = with_flag("peers", "7=127.0.0.1:7200");
+    sources.flags.insert("join".to_owned(), "false".to_owned());
+    let message = error(&sources);
     assert!(message.contains("does not name this node, 1"), "{message}");
     // Any number of members may be left in the running cluster.
     let mut sources = with_flag("peers", "2=b:7200,3=c:7200");
-    sources.flags.insert("join".to_owned(), "true".to_owned());
     let config = Config::from_sources(&sources).unwrap();
     let members = [(2, "b:7200".to_owned()), (3, "c:7200".to_owned())];
     assert_eq!(config.cluster_setup, ClusterSetup::Join(members.into()));
     sources.flags.remove("peers");
-    assert!(error(&sources).contains("list the members of the running cluster"));
+    assert!(error(&sources).contains("list the nodes of the cluster"));
 }
 
 #[test]
@@ -326,12 +327,9 @@ fn a_node_without_an_id_finds_it_by_its_address() {
 }
 
 #[test]
-fn with_join_a_node_without_an_id_forms_no_cluster_but_may_replace_a_member() {
+fn by_default_a_node_without_an_id_forms_no_cluster_but_may_replace_a_member() {
     for auto_replace in [false, true] {
-        let flags = [
-            ("join", "true"),
-            ("auto-replace", &auto_replace.to_string()),
-        ];
+        let flags = [("auto-replace", &*auto_replace.to_string())];
         let config = Config::from_sources(&without_id(&flags)).unwrap();
         assert!(matches!(config.cluster_setup, ClusterSetup::Join(_)));
         let replace = config.replace_settings().unwrap();
@@ -344,15 +342,15 @@ fn a_node_that_cannot_find_its_id_says_what_to_set() {
     let cases: [(&[(&str, &str)], &str); 4] = [
         (
             &[("auto-replace", "true"), ("peers", "1=127.0.0.1:7200")],
-            "a second cluster",
+            "cannot find its cluster",
         ),
         (
             &[("peer-listen", "127.0.0.1:7201")],
             "127.0.0.1:7201, by which it finds its id",
         ),
         (
-            &[("join", "true"), ("peer-listen", "127.0.0.1:7201")],
-            "node-id is missing",
+            &[("join", "false"), ("peer-listen", "127.0.0.1:7201")],
+            "by which it finds its id",
         ),
         (
             &[("auto-replace", "true"), ("node-id", "3")],
@@ -393,14 +391,14 @@ fn the_directory_decides_the_id_once_it_belongs_to_a_cluster() {
     );
     for extra in [
         &[][..],
-        &[("join", "true")],
+        &[("join", "false")],
         &[("peer-advertise", "moved:1"), ("auto-replace", "true")],
     ] {
         assert_eq!(config(extra).node_id, 7);
     }
     // Only a replacement gets its vote without `promote`.
     let is_promoted = |peers| {
-        let config = config(&[("join", "true"), ("peers", peers)]);
+        let config = config(&[("peers", peers)]);
         config.replace_settings().is_some()
     };
     assert!(is_promoted(THREE));

@@ -72,7 +72,7 @@ pub struct Introduction {
     pub peer_address: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub client_address: ::prost::alloc::string::String,
-    /// The configured initial members. Empty if the node is to join an existing cluster.
+    /// The initial members with which the node forms a cluster by itself. Empty if it waits for a cluster or an operator.
     #[prost(message, repeated, tag = "10")]
     pub founders: ::prost::alloc::vec::Vec<PeerAddress>,
     /// The BLAKE3 hash of Envelope.sender_secret. It identifies the answering process, but cannot be used to
@@ -111,6 +111,10 @@ pub struct HelloReply {
     /// The members whose heartbeats reach the answering node instead of them.
     #[prost(message, repeated, tag = "7")]
     pub absences: ::prost::alloc::vec::Vec<Absence>,
+    /// The nodes with which an operator may form a cluster: those in `peers`. Empty unless the answering node is blank and
+    /// has seen no cluster.
+    #[prost(message, repeated, tag = "8")]
+    pub initial_members: ::prost::alloc::vec::Vec<PeerAddress>,
 }
 /// For how long the heartbeats for a member have reached another node, over all leaders.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -465,7 +469,7 @@ impl Protocol {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ReplaceMode {
-    /// Never: the node has a fixed id, or was started with --join.
+    /// Never: the node has a fixed id, or an operator may have added it as a learner.
     Unspecified = 0,
     OnRequest = 1,
     Automatic = 2,

@@ -50,12 +50,12 @@ pub(super) fn rebuild_step(config: &Config) -> &'static str {
 fn step_for(data_dir: &Path, is_pod: bool, has_bundle: bool) -> &'static str {
     match data_dir == Path::new(CONTAINER_DATA_DIR) {
         true if is_pod => {
-            "delete the StatefulSet and the claims of all pods, and create it again with `join` off, as in \
+            "delete the StatefulSet and the claims of all pods, create it again, and run `fencepost cluster form`, as in \
              \"Lost volumes and growth\" in docs/reference/kubernetes.md"
         }
         true => {
-            "delete all containers with their volumes, as `docker compose down --volumes` does, and start them with \
-             FENCEPOST_JOIN=false"
+            "delete all containers with their volumes, as `docker compose down --volumes` does, start them again, and run \
+             `fencepost cluster form`"
         }
         false if has_bundle => {
             "run `fencepost cluster install /etc/fencepost/node/bundle.tar --new-cluster` on each node"
@@ -74,7 +74,12 @@ mod tests {
             ("/data/node", true, false, "StatefulSet"),
             ("/data/node", false, false, "down --volumes"),
             ("/var/lib/fencepost/node", false, true, INSTALLED_BUNDLE),
-            ("/srv/locks", true, false, "without `join`"),
+            (
+                "/srv/locks",
+                true,
+                false,
+                "move all their data directories away",
+            ),
         ] {
             let step = step_for(dir.as_ref(), is_pod, has_bundle);
             assert!(step.contains(part), "{step}");

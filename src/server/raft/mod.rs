@@ -96,6 +96,6 @@ pub use network::open_calls::ReportOpenCallsError;
 pub use node::RaftNode;
 pub use proposals::proposer::AppliedCommand;
 
-pub(crate) use bootstrap::blank_node::Restart;
+pub(crate) use bootstrap::{blank_node::Restart, form_on_request::FormOutcome};
 pub(crate) use disk::STUCK_AFTER;
 pub(crate) use members::replacement::Replacement;

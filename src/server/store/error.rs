@@ -347,7 +347,7 @@ impl fmt::Display for AddNodeHelp {
                 "start a new node with an id that was never used, its own addresses and an empty data \
                  directory that is not inside that of another node. Copy the other settings of the old \
                  node, and list the present members in `peers`: `fencepost serve --node-id NEW-ID \
-                 --data-dir NEW-DIR --join`; then run `fencepost cluster add-node NEW-ID HOST:PORT`, with its peer address, and \
+                 --data-dir NEW-DIR`; then run `fencepost cluster add-node NEW-ID HOST:PORT`, with its peer address, and \
                  `fencepost cluster promote NEW-ID`."
             }
         })

@@ -21,7 +21,7 @@ pub(crate) fn is_permit_automatic(dir: &Path) -> bool {
 }
 
 /// Deletes [`FORMING_PERMIT`] durably, if it exists.
-pub(crate) fn remove_forming_permit(dir: &Path) -> Result<(), OpenError> {
+fn remove_forming_permit(dir: &Path) -> Result<(), OpenError> {
     let path = dir.join(FORMING_PERMIT);
     let removed = match std::fs::remove_file(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -30,11 +30,12 @@ pub(crate) fn remove_forming_permit(dir: &Path) -> Result<(), OpenError> {
     removed.map_err(|error| OpenError::io("delete", path, error))
 }
 
-/// A node without the setting `join` writes this file once it has seen its cluster. It then forms no other.
+/// A blank node writes this file once it has seen its cluster. It then forms no other, unless it gets a new [`FORMING_PERMIT`].
 pub(crate) const SEEN_CLUSTER: &str = "SAW-CLUSTER";
 
-/// Writes [`SEEN_CLUSTER`] durably.
+/// Deletes [`FORMING_PERMIT`], and writes [`SEEN_CLUSTER`], durably. The permit goes first, because it would override the record.
 pub(crate) fn mark_cluster_seen(dir: &Path) -> Result<(), OpenError> {
+    remove_forming_permit(dir)?;
     let text = "This node has seen a cluster, and forms no other: see \"Lost disks\" in docs/repairing-a-cluster.md.\n";
     let written = files::replace(dir, SEEN_CLUSTER, text.as_bytes());
     written.map_err(|error| OpenError::io("write", dir.join(SEEN_CLUSTER), error))

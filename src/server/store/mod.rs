@@ -69,9 +69,7 @@ pub use error::{
     StoreErrorKind,
 };
 pub use forming::{AUTOMATIC_PERMIT, FORMING_PERMIT};
-pub(crate) use forming::{
-    SEEN_CLUSTER, is_permit_automatic, mark_cluster_seen, remove_forming_permit,
-};
+pub(crate) use forming::{SEEN_CLUSTER, is_permit_automatic, mark_cluster_seen};
 pub use identity::{
     BindingError, ClusterBinding, ClusterId, ClusterKey, Founder, Identity, IdentityState,
     InstanceId,

@@ -22,7 +22,7 @@ impl Session {
     /// Starts a cluster of one node, and waits until it answers.
     pub(super) fn start(mut shell: Shell, options: &str) -> Self {
         let peer = format!("127.0.0.1:{}", ports::free());
-        let mut node = shell.start(&format!(
+        let mut node = shell.start_forming(&format!(
             "{SERVE} --node-id 1 --data-dir 1 --audit-log audit --peer-listen {peer} --peers 1={peer} {options}"
         ));
         let addresses = listening(&mut node);

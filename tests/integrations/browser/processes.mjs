@@ -93,7 +93,7 @@ export class Cluster {
     const identity = ["--node-id", `${node}`, "--data-dir", `data-${node}`, "--peers", peers];
     const child = spawn(BINARY, ["serve", ...identity, ...ports, ...this.#flags, "--log-level", "error"], {
       cwd: this.#directory,
-      env: {},
+      env: { FENCEPOST_JOIN: "false" },
       stdio: ["ignore", "ignore", "inherit"],
     });
     this.#processes.push(child);

@@ -6,7 +6,7 @@ declare -A node_pids
 
 # start_node ID PEERS [OPTION...]
 start_node() {
-    fencepost serve --issuer dev --data-dir "data-$1" --peers "$2" --listen "127.0.0.1:$((7099 + $1))" \
+    FENCEPOST_JOIN=false fencepost serve --issuer dev --data-dir "data-$1" --peers "$2" --listen "127.0.0.1:$((7099 + $1))" \
         --peer-listen "127.0.0.1:$((7199 + $1))" --http-listen "127.0.0.1:$((7299 + $1))" "${@:3}" >>"node-$1.log" 2>&1 &
     node_pids[$1]=$!
 }

@@ -65,7 +65,8 @@ class Cluster:
     def start(self) -> None:
         peers = ",".join(f"{index + 1}={address}" for index, address in enumerate(self._peers))
         for index in range(3):
-            command = [self.binary, "serve", "--issuer", "dev", "--data-dir", f"data-{index}", "--peers", peers]
+            command = ["env", "FENCEPOST_JOIN=false", self.binary, "serve"]
+            command += ["--issuer", "dev", "--data-dir", f"data-{index}", "--peers", peers]
             command += ["--listen", self.endpoints[index], "--peer-listen", self._peers[index]]
             command += ["--http-listen", self._http[index]]
             command += ["--election-min", "1s", "--election-max", "1500ms"]  # A busy machine must cause no elections.

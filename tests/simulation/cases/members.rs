@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::{check, ms, quiet, with_blank_node};
 use crate::{
     control::{
-        Condition::{Held, Killed, SlowDisk},
+        Condition::{Killed, SlowDisk},
         PEER_PORT, address,
     },
     log,
@@ -173,21 +173,5 @@ fn a_blank_node_does_not_blame_the_settings_for_the_new_id_of_another_one() {
         drop(killed);
         script.nemesis.exchange_disks(&[3, 1], disks).await;
         script.verify().await;
-    });
-}
-
-/// Node 3 keeps its new id until it has heard that all others are blank, too.
-#[test]
-fn no_cluster_forms_while_a_blank_node_has_a_new_id() {
-    check(quiet, |mut script| async move {
-        renumber_node_3(&mut script).await;
-        let held = script.control.impose([Held(2, 3)]);
-        script.nemesis.exchange_disks(&[1, 2], Vec::new()).await;
-        sleep(Duration::from_secs(3)).await;
-        let founder = script.control.machines()[&1].disk.identity().unwrap();
-        assert_eq!(founder.binding(), None);
-        drop(held);
-        script.wait_for_cluster().await;
-        assert_eq!(script.status(3).await.header.unwrap().node_id, 3);
     });
 }

@@ -2,6 +2,7 @@
 
 mod elections;
 mod floors;
+mod forming;
 mod frozen_waiters;
 mod invalid_calls;
 mod late_nodes;

@@ -71,6 +71,8 @@ pub struct Cluster {
     relays: Option<Relays>,
     has_sync_delays: bool,
     has_node_ids: bool,
+    /// The value of `FENCEPOST_JOIN`. Most tests let their nodes form a cluster unasked.
+    join: Option<&'static str>,
     replace_after: Option<Duration>,
     /// For the calls of the harness.
     tls: Option<ClientTls>,
@@ -119,6 +121,7 @@ impl Cluster {
             relays: None,
             has_sync_delays: false,
             has_node_ids: true,
+            join: Some("false"),
             replace_after: None,
             tls: None,
             binaries: BTreeMap::new(),
@@ -157,6 +160,11 @@ impl Cluster {
     /// Adds a flag to every node that starts from now on.
     pub fn set_flag(&mut self, name: &str, value: &str) {
         self.settings.extend([format!("--{name}"), value.into()]);
+    }
+
+    /// Nodes that start from now on have the default of `join`, so they wait for `cluster form`.
+    pub fn use_default_join(&mut self) {
+        self.join = None;
     }
 
     /// Shifts the wall clock of a node from its next start on.
@@ -223,6 +231,7 @@ impl Cluster {
         self.preload_relays(node, &mut command);
         self.preload_sync_delays(node, &mut command);
         command.args(arguments);
+        command.envs(self.join.map(|value| ("FENCEPOST_JOIN", value)));
         if let Some(seconds) = self.clock_shifts.get(&node) {
             command.env("FENCEPOST_TEST_CLOCK_SHIFT_SECONDS", seconds.to_string());
         }

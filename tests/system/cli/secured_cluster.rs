@@ -78,7 +78,10 @@ async fn start_cluster(path: &Path, network: &str) -> [Running; 3] {
     let access =
         OPERATOR.to_owned() + &block("caller.toml", network) + &block("limits.toml", network);
     fs::write(path.join("access.toml"), access).unwrap();
-    [1, 2, 3].map(|id| start_node(path, id, network))
+    let nodes = [1, 2, 3].map(|id| start_node(path, id, network));
+    let formed = run(path, &block("form.sh", network)).await;
+    assert_eq!(formed.code, Some(0), "{}", formed.stderr);
+    nodes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

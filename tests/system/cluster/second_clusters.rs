@@ -13,9 +13,8 @@ use crate::{fixture::IDENTITY, lost_volumes::wait_until_not_ready, startup_error
 /// Longer than a single node listens for members, with the default timing.
 const PAST_LISTENING: Duration = Duration::from_millis(1_500);
 
-const UNSAFE_SETTINGS: &str = "`peers` names only this node";
 const NEW_CLUSTER: &str = "creating a new cluster";
-const FORMS_NONE: &str = "this node forms no cluster";
+const FORMS_NONE: &str = "this node forms no cluster, because it has seen one";
 const SEEN_CLUSTER: &str = "SAW-CLUSTER";
 
 /// Starts node 1 alone, and adds nodes 2 and 3.
@@ -24,7 +23,6 @@ async fn grow(configure: impl FnOnce(&mut Cluster)) -> Cluster {
     configure(&mut cluster);
     cluster.start(1);
     cluster.wait_for_grant(1, "held").await;
-    assert!(!cluster.read_log(1).contains(UNSAFE_SETTINGS));
     for node in [2, 3] {
         cluster.start_with(node, &cluster.joining_node_args(node));
         let (id, address) = (
@@ -34,8 +32,6 @@ async fn grow(configure: impl FnOnce(&mut Cluster)) -> Cluster {
         let command = ["cluster", "add-node", &id, &address, "--promote"];
         let output = cluster.run_command(&command).await;
         assert!(output.status.success(), "{output:?}");
-        let warns = String::from_utf8_lossy(&output.stderr).contains("a second cluster");
-        assert_eq!(warns, node == 2, "{output:?}");
     }
     cluster.wait_until_caught_up().await;
     cluster
@@ -60,9 +56,8 @@ async fn assert_stays_blank(cluster: &Cluster, node: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_emptied_leader_of_a_grown_cluster_forms_none_and_warns_until_its_settings_are_safe() {
+async fn the_emptied_leader_of_a_grown_cluster_forms_none() {
     let mut cluster = grow(|_| {}).await;
-    cluster.wait_for_warning(1, UNSAFE_SETTINGS).await;
     lead(&cluster, 1).await;
     let volume = cluster.lose_volume(1);
     cluster.start(1);
@@ -81,11 +76,9 @@ async fn the_emptied_leader_of_a_grown_cluster_forms_none_and_warns_until_its_se
 
     cluster.kill(1);
     cluster.restore_data(1, &volume);
-    let logged = cluster.read_log(1).len();
     cluster.start_with(1, &cluster.joining_node_args(1));
     cluster.wait_for_grant(1, "r").await;
     cluster.wait_until_caught_up().await;
-    assert!(!cluster.read_log(1)[logged..].contains(UNSAFE_SETTINGS));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -236,7 +229,7 @@ async fn a_mistyped_address_of_an_empty_node_that_has_seen_its_cluster_leaves_no
     let peers = cluster.layout.peer_list([1, 2, 4]);
     let arguments = with_flag(cluster.initial_member_args(1), "peers", peers);
     cluster.start_with(1, &arguments);
-    wait_until_not_ready(&cluster, 1, "node 4: it was started with --join").await;
+    wait_until_not_ready(&cluster, 1, "node 4: it has `join`").await;
     cluster.kill(1);
     (1..=3).for_each(|node| cluster.start(node));
     cluster.wait_for_grant(1, "r").await;
@@ -264,14 +257,14 @@ async fn with_join_late_volumes_form_no_cluster_and_a_lost_one_is_still_replaced
     let volumes = [1, 2, 3].map(|node| (node, cluster.lose_volume(node)));
     (1..=3).for_each(|node| start_with_join(&mut cluster, node));
     for node in 1..=3 {
-        wait_until_not_ready(&cluster, node, "`join` forbids a new cluster").await;
+        wait_until_not_ready(&cluster, node, "forms no cluster by itself").await;
     }
     // One node with the setting is enough.
     for node in [1, 2] {
         cluster.kill(node);
         cluster.start(node);
     }
-    wait_until_not_ready(&cluster, 1, "node 3: it was started with --join").await;
+    wait_until_not_ready(&cluster, 1, "node 3: it has `join`").await;
     assert!(!cluster.layout.data_dir(1).join(SEEN_CLUSTER).exists());
 
     // The volume of node 1 does not return.

@@ -88,7 +88,7 @@ async fn a_node_that_lost_its_data_is_refused() {
     assert!(contains_instructions(&log), "{log}");
     let directory = cluster.layout.data_dir(wiped).display().to_string();
     assert!(log.contains(&directory), "{log}");
-    // With --join, the node waits to be added and shows the same message: it may be a new node at the old address.
+    // With `join`, the node waits to be added and shows the same message: it may be a new node at the old address.
     cluster.start_with(wiped, &cluster.joining_node_args(wiped));
     eventually(
         "the page names the cluster that lists the node",

@@ -169,7 +169,7 @@ async fn a_founder_reports_a_node_that_was_started_with_join() {
     let mut second = NodeSetup::founding(2, &list);
     second.bootstrap = Bootstrap::Join(BTreeMap::new());
     let _second = second.start().await;
-    wait_for_reported_mistake(&first, &["node 2", "--join"]).await;
+    wait_for_reported_mistake(&first, &["node 2", "`join`"]).await;
 }
 
 #[test]

@@ -31,7 +31,6 @@ fn assert_says_how_to_replace(message: &str) {
         "start the node with it",
         "Only if it is lost",
         "remove-node 3",
-        "--join",
         "add-node",
         "promote",
     ] {

@@ -24,7 +24,7 @@ pub(super) fn check_members() -> NextStep {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The new node must be running, empty, and started with --join and the present members in --peers. It receives the log as a learner, without a \
+The new node must be running and empty, and have the present members in --peers. It receives the log as a learner, without a \
 vote, so it cannot weaken the cluster while it catches up. If it makes no progress, the command says why.
 
 A node without a fixed --node-id, such as one from a bundle, then gets its vote automatically. Any other needs --promote.
@@ -107,7 +107,6 @@ pub(super) async fn add(args: AddArgs, caller: Caller) -> exit::CommandResult {
     let address = member
         .as_ref()
         .map_or(&args.peer_address, |member| &member.peer_address);
-    warn_if_second_member(&caller, id).await;
     if args.promote {
         return promote_node(id, args.wait, &caller).await;
     }
@@ -133,24 +132,6 @@ async fn is_promoted_automatically(caller: &Caller, member: Option<&Member>) -> 
     let address = member?.client_address.parse().ok()?;
     let status = caller.client.status_of(&address).await.ok()?;
     Some(status.is_promoted_automatically)
-}
-
-/// A single node usually has settings with which it would form a cluster again. Only the node knows them.
-async fn warn_if_second_member(caller: &Caller, added: u64) {
-    let Ok(status) = caller.client.status().await else {
-        return;
-    };
-    let mut others = status
-        .members
-        .iter()
-        .filter(|member| member.node_id != added);
-    if let (Some(first), None) = (others.next(), others.next()) {
-        let _ = console::warn([format!(
-            "if `peers` of node {} names only itself, it could form a second cluster with an empty \
-             data directory\n  When all nodes are added, list them in its `peers`, set `join`, and restart it.",
-            first.node_id
-        )]);
-    }
 }
 
 pub(super) async fn promote(args: PromoteArgs, caller: Caller) -> exit::CommandResult {

@@ -1,12 +1,13 @@
 //! `fencepost cluster`: sets up a cluster, and shows and changes its members and its leader.
 //!
-//! [`status`] and [`safe_to_stop`] only read, and take their verdict from [`crate::session::health`]. [`members`],
-//! [`remove`] and [`replace`] make changes. [`node_name`] finds the member that an argument means. [`catch_up`] waits for a
-//! new node, [`stall`] says why that makes no progress, and [`confirm_move`] confirms a new address. [`security`] compares
-//! the files of the nodes. `setup` has the commands that only write files.
+//! [`status`] and [`safe_to_stop`] only read, and take their verdict from [`crate::session::health`]. [`form`],
+//! [`members`], [`remove`] and [`replace`] make changes. [`node_name`] finds the member that an argument means.
+//! [`catch_up`] waits for a new node, [`stall`] says why that makes no progress, and [`confirm_move`] confirms a new
+//! address. [`security`] compares the files of the nodes. `setup` has the commands that only write files.
 
 mod catch_up;
 mod confirm_move;
+mod form;
 mod members;
 mod node_name;
 mod quotas;
@@ -61,6 +62,8 @@ enum Command {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
+    /// Form a new cluster of running, empty nodes
+    Form(form::Args),
     /// Show the role, the progress and the version of every member
     Status(status::Args),
     /// Check whether the cluster keeps its quorum without a node
@@ -79,17 +82,28 @@ enum ClusterCommand {
     TransferLeader(members::TransferArgs),
 }
 
+impl ClusterCommand {
+    /// Tells `form` whether the caller knows of a cluster.
+    fn note_cluster(&mut self, is_known: bool) {
+        if let Self::Form(args) = self {
+            args.knows_cluster = is_known;
+        }
+    }
+}
+
 pub(crate) fn run(args: Args, options: &connection::Options) -> exit::CommandResult {
     match args.command {
         #[cfg(feature = "node")]
         Command::Setup(command) => setup::run(&command, args.dir.as_deref()),
-        Command::Call(command) => {
+        Command::Call(mut command) => {
             #[cfg(feature = "node")]
             if let Some(dir) = args.dir {
                 let directory = setup::Directory::open(&dir)?;
                 let options = directory.connect(options);
+                command.note_cluster(options.cluster_id.is_some() || directory.has_seen_cluster());
                 return caller::run(&options, |caller| call_from(&directory, command, caller));
             }
+            command.note_cluster(options.cluster_id.is_some());
             caller::run(options, |caller| call(command, caller, None))
         }
     }
@@ -132,6 +146,7 @@ async fn call(
     access_file_hash: Option<Result<u64, String>>,
 ) -> exit::CommandResult {
     match command {
+        ClusterCommand::Form(args) => form::run(args, caller).await,
         ClusterCommand::Status(args) => status::run(args, caller, access_file_hash).await,
         ClusterCommand::SafeToStop(args) => safe_to_stop::run(args, caller).await,
         ClusterCommand::AddNode(args) => members::add(args, caller).await,

@@ -179,6 +179,7 @@ impl NodeProcess {
             .create(true)
             .open(log_file(directory, self.id))?;
         let child = child::command(&arguments)?
+            .env("FENCEPOST_JOIN", "false")
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()?;

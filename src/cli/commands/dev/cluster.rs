@@ -156,6 +156,7 @@ fn node_config(
         ("peer-listen", member.peer.to_string()),
         ("http-listen", member.http.to_string()),
         ("peers", peers.join(",")),
+        ("join", "false".to_owned()),
     ];
     let secured = security.map(Security::settings);
     let sources = Sources::from_flags(settings.into_iter().chain(secured.into_iter().flatten()));

@@ -161,7 +161,7 @@ requests! { |this| vec![on(Right::Read, &this.resource)], DescribeRequest Histor
 requests! { |this| vec![on(Right::Admit, &this.resource)], AdmitRequest HighWaterRequest ReportRequest }
 requests! { |this| vec![on(Right::Operate, &this.resource)], RevokeRequest }
 requests! { |_this| operate(), RaiseFloorRequest AddNodeRequest PromoteRequest RemoveNodeRequest TransferLeaderRequest }
-requests! { |_this| operate(), UpdateNodeRequest ReplaceNodeRequest }
+requests! { |_this| operate(), FormClusterRequest UpdateNodeRequest ReplaceNodeRequest }
 requests! { |_this| Vec::new(), StatusRequest WhoAmIRequest ListCallersRequest }
 
 /// The start of a stream. Any known caller may open one, and each operation on it is checked later.

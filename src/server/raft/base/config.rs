@@ -79,23 +79,23 @@ impl RaftConfig {
 /// How a blank node, which belongs to no cluster yet, gets one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Bootstrap {
-    /// It forms a new cluster together with the others of this list.
+    /// It forms a new cluster together with the others of this list, as soon as all answer.
     Form(InitialMembers),
-    /// It waits until a running cluster adds it, and never creates one. It accepts its first call only from one of
-    /// these members, by id with their peer addresses.
+    /// It waits until an operator forms a cluster of these nodes, or their running cluster adds it. It accepts its first
+    /// call only from one of them. They are listed by id, with their peer addresses.
     Join(BTreeMap<u64, String>),
 }
 
 /// The `rebuild_step` of a node whose settings an operator has written.
-pub const REBUILD_BY_HAND: &str =
-    "stop all nodes, move all their data directories away, and start them without `join`";
+pub const REBUILD_BY_HAND: &str = "stop all nodes, move all their data directories away, start them again, \
+    and run `fencepost cluster form`";
 
 /// How careful a blank node is before it forms a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Forming {
     /// For a node that a program embeds, as `fencepost dev` does.
     Immediate,
-    /// For a node that runs as a process, whose volume may be missing. It warns when it forms a cluster. If it is the
+    /// For a node that runs as a process, whose volume may be missing. It warns when it forms a cluster unasked. If it is the
     /// only initial member, it first listens for the members of an existing one.
     Guarded,
     /// For a node whose data directory records that it has seen a cluster. It only joins.

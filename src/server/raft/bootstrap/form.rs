@@ -1,4 +1,4 @@
-//! Forms a new cluster.
+//! Forms a new cluster unasked: with a permit, or with `join` turned off. `form_on_request` shares the last steps.
 //!
 //! The initial members send each other Hello calls until all have answered. The one with the lowest id then creates the
 //! cluster: it first stores the cluster id and the initial members, then initializes Raft with them. The other blank nodes
@@ -13,6 +13,7 @@ use openraft::errors::{InitializeError, RaftError};
 use super::{
     Bootstrapper,
     replies::{PeerReplies, ROUND_INTERVAL, all_blank, describe_missing, has_other_instance_here},
+    sole_founder::LISTENING,
 };
 use crate::{
     peer_v1::{ReplaceMode, Standing},
@@ -29,8 +30,11 @@ use crate::{
 impl Bootstrapper {
     /// Creates the cluster with the other initial members, or waits until the founder has created it.
     pub(super) async fn form_or_join(&self, list: &InitialMembers) -> Result<(), String> {
-        self.listen_for_members().await;
         let local = &self.local;
+        if local.is_sole_founder() && local.cluster().is_none() {
+            self.report_waiting_for(LISTENING);
+        }
+        self.listen_for_members().await;
         let mut last_logged = String::new();
         while local.cluster().is_none() {
             let replies = self.hello_all(list.nodes()).await;
@@ -71,6 +75,7 @@ impl Bootstrapper {
                     "a call from the node that creates or leads the cluster; all of {list} answer"
                 ));
                 if local.node_id() == list.founder() && all_blank(&replies) {
+                    self.log_forming(list);
                     self.create_cluster(list, &replies).await?;
                 }
             }
@@ -82,8 +87,24 @@ impl Bootstrapper {
         self.initialize_raft().await
     }
 
+    fn log_forming(&self, list: &InitialMembers) {
+        let cluster = self.local.config().new_cluster_id;
+        match self.local.forming() {
+            Forming::Immediate => tracing::info!(%cluster, nodes = %list, "creating the cluster"),
+            Forming::Permitted { .. } => {
+                tracing::warn!(%cluster, nodes = %list, "creating a new cluster, as the installation has permitted once");
+            }
+            Forming::Guarded | Forming::Forbidden => tracing::warn!(
+                %cluster,
+                nodes = %list,
+                "creating a new cluster, because all data directories are empty and `join` is off. If there was one before, \
+                 its locks are free now: check the volumes. Turn `join` off only for tests"
+            ),
+        }
+    }
+
     /// Creates the cluster by storing its id and initial members. [`Self::initialize_raft`] does the rest.
-    async fn create_cluster(
+    pub(super) async fn create_cluster(
         &self,
         list: &InitialMembers,
         replies: &PeerReplies,
@@ -107,17 +128,6 @@ impl Bootstrapper {
                 address: join_addresses(&list.nodes()[&node_id], &client_address),
             });
         let cluster = config.new_cluster_id;
-        match local.forming() {
-            Forming::Immediate => {
-                tracing::info!(%cluster, nodes = %list, "creating the cluster")
-            }
-            Forming::Guarded | Forming::Forbidden | Forming::Permitted { .. } => tracing::warn!(
-                %cluster,
-                nodes = %list,
-                "creating a new cluster, because all data directories are empty. If there was one before, its locks are \
-                 free now: check the volumes. With `join` on all nodes, this happens only once"
-            ),
-        }
         let result = local
             .bind(cluster, config.new_cluster_key, founders.collect())
             .await;
@@ -208,19 +218,8 @@ fn find_misconfiguration(
         if is_renumbered(local, list, *id, peer) {
             return None;
         }
-        if peer.node_id != *id {
-            return Some(format!(
-                "node {id}: the initial members have it at {address}, but node {} answers there; correct the \
-                 addresses in the list",
-                peer.node_id
-            ));
-        }
-        if peer.issuer != local.config().issuer.as_str() {
-            return Some(format!(
-                "node {id}: at {address} it serves the issuer `{}`, and this node `{}`; give all nodes of the \
-                 cluster one issuer name",
-                peer.issuer, local.config().issuer
-            ));
+        if let Some(mistake) = describe_wrong_node(local, *id, address, peer) {
+            return Some(mistake);
         }
         match (peer.cluster, peer.standing) {
             (None, _) if peer.founders == *list.nodes() => None,
@@ -235,6 +234,30 @@ fn find_misconfiguration(
                 ))
             }
         }
+    })
+}
+
+/// Says so if `peer`, which answers at `address`, is not the initial member `id` of this issuer.
+pub(super) fn describe_wrong_node(
+    local: &LocalNode,
+    id: u64,
+    address: &str,
+    peer: &PeerIntroduction,
+) -> Option<String> {
+    if peer.node_id != id {
+        return Some(format!(
+            "node {id}: the initial members have it at {address}, but node {} answers there; correct the \
+             addresses in the list",
+            peer.node_id
+        ));
+    }
+    (peer.issuer != local.config().issuer.as_str()).then(|| {
+        format!(
+            "node {id}: at {address} it serves the issuer `{}`, and this node `{}`; give all nodes of the \
+             cluster one issuer name",
+            peer.issuer,
+            local.config().issuer
+        )
     })
 }
 
@@ -256,7 +279,7 @@ fn check_not_wiped(local: &LocalNode, replies: &PeerReplies) -> Result<(), Strin
     Ok(())
 }
 
-fn describe_difference(
+pub(super) fn describe_difference(
     local: &LocalNode,
     list: &InitialMembers,
     id: u64,
@@ -265,7 +288,7 @@ fn describe_difference(
     let (own, rebuild) = (local.node_id(), local.rebuild_step());
     if theirs.is_empty() {
         return format!(
-            "node {id}: it was started with --join or has seen a cluster, but node {own} has it among the initial members, \
+            "node {id}: it has `join` or has seen a cluster, but node {own} has it among the initial members, \
              {list}. If a cluster exists, mount the volumes of the nodes. If it is new or its disks are lost, {rebuild}. \
              First read \"Lost disks\" in docs/repairing-a-cluster.md"
         );

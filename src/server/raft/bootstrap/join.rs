@@ -1,50 +1,98 @@
-//! A node with the setting `join`, or one that has seen a cluster, waits until a running cluster adds it. It never creates one.
+//! A node with the setting `join`, or one that has seen a cluster, waits until a cluster calls it. Meanwhile it asks the nodes
+//! in `peers`, to learn of an existing cluster and to tell the operator what to do.
 
 use super::{
     Bootstrapper,
-    replies::{ROUND_INTERVAL, all_blank, describe_missing},
+    replies::{PeerReplies, ROUND_INTERVAL, all_blank, describe_missing},
 };
-use crate::raft::{ReplaceSettings, identity::LocalNode};
+use crate::raft::identity::LocalNode;
 
-fn why_no_new_cluster(local: &LocalNode) -> &'static str {
-    match local.is_kept_from_forming() {
-        true => "this node forms no cluster, because it has seen one",
-        false => "`join` forbids a new cluster",
-    }
-}
+const FIRST_STEP: &str = "For a first installation, run `fencepost cluster form`";
 
 /// What a node waits for if all nodes in `peers` are blank.
 fn describe_all_blank(local: &LocalNode) -> String {
-    let (why, rebuild) = (why_no_new_cluster(local), local.rebuild_step());
-    let reminder = match local.is_kept_from_forming() {
-        true => {
-            " It is not enough to empty one node at a time: those that have seen a cluster tell the others."
-        }
-        false => "",
+    let (why, reminder) = match local.has_seen_cluster() {
+        true => (
+            "this node forms no cluster, because it has seen one".to_owned(),
+            " It is not enough to empty one node at a time: those that have seen a cluster tell the others.",
+        ),
+        false => (
+            format!("this node forms no cluster by itself. {FIRST_STEP}"),
+            "",
+        ),
     };
-    format!(
-        "a node with data: all nodes in `peers` are empty, and {why}. If the cluster still runs on other machines, point the \
-         names at those again, and replace one at a time. Otherwise mount the volumes and restart the nodes. If they are \
-         lost, or the cluster is new, {rebuild}.{reminder} First read \"Lost disks\" in docs/repairing-a-cluster.md"
-    )
+    let rebuild = local.rebuild_step();
+    // The cluster of a single node may have grown, and still run.
+    match local.is_sole_founder() {
+        true => format!(
+            "an operator: `peers` names only this node, and {why}. If it had a cluster, its data directory is missing: mount \
+             the volume and restart the node. If the cluster has further members, list all members in `peers`, as its \
+             current bundle does. Only if a majority of the disks is lost, {rebuild}. First read \"Lost disks\" in \
+             docs/repairing-a-cluster.md"
+        ),
+        false => format!(
+            "an operator: all nodes in `peers` are empty, and {why}. If they had a cluster, mount the volumes and restart the \
+             nodes. If it still runs on other machines, point the names at those again, and replace one at a time. Only if \
+             its disks are lost, {rebuild}.{reminder} First read \"Lost disks\" in docs/repairing-a-cluster.md"
+        ),
+    }
 }
 
-/// The same if `peers` has no other node. The cluster may have grown, and still run.
-fn describe_alone(local: &LocalNode) -> String {
-    let (why, rebuild) = (why_no_new_cluster(local), local.rebuild_step());
-    format!(
-        "its data directory: `peers` names only this node, and {why}. If the cluster has further members, list all members in \
-         `peers`, as its current bundle does. Otherwise mount the volume and restart the node. Only if that is lost, \
-         or the cluster is new, {rebuild}. First read \"Lost disks\" in docs/repairing-a-cluster.md"
-    )
+/// What a node waits for if another one has a cluster, or does not answer.
+fn describe_wait(local: &LocalNode, replies: &PeerReplies) -> String {
+    let what = match local.replace() {
+        Some(_) => describe_missing(replies).unwrap_or_else(|| "a call from the leader".to_owned()),
+        None => format!(
+            "a running cluster to add it, with `fencepost cluster add-node`. If it is a member already, its data directory \
+             is missing: start it with that one, or see docs/repairing-a-cluster.md. Only if a majority of the disks is \
+             lost, {}",
+            local.rebuild_step()
+        ),
+    };
+    let is_listed = local.listed_nodes().contains_key(&local.node_id());
+    match is_listed && all_blank(replies) && !local.has_seen_cluster() {
+        true => format!("{what}. {FIRST_STEP} once all nodes run"),
+        false => what,
+    }
 }
 
 impl Bootstrapper {
     pub(super) async fn wait_to_join(&self) -> Result<(), String> {
-        if let Some(settings) = self.local.replace() {
-            self.wait_to_replace(settings).await;
-        } else if self.local.cluster().is_none() {
-            self.report_waiting_with_fixed_id();
+        let local = &self.local;
+        let replace = local.replace();
+        let mut peers = replace.map_or(local.listed_nodes(), |it| &it.peers).clone();
+        peers.retain(|_, address| *address != local.config().peer_address);
+        let mut last = String::new();
+        while local.cluster().is_none() {
+            let replies = self.hello_all(&peers).await;
+            self.remember_cluster(&replies).await?;
+            let of_cluster = match replace {
+                Some(settings) => self.follow_cluster(settings, &replies).await,
+                None => None,
+            };
+            if local.cluster().is_some() {
+                break;
+            }
+            let has_no_data = all_blank(&replies) && describe_missing(&replies).is_none();
+            let needs_operator = has_no_data || of_cluster.is_some();
+            let what = of_cluster.unwrap_or_else(|| match has_no_data {
+                true => describe_all_blank(local) + &self.describe_caller(),
+                false => describe_wait(local, &replies),
+            });
+            // With a fixed id, the peer port may have reported why this node refuses a cluster, which says more.
+            if what != last || replace.is_some() {
+                self.report_waiting_for(&what);
+            }
+            if what != last {
+                const EMPTY: &str = "the data directory is empty";
+                match (has_no_data && local.has_seen_cluster(), needs_operator) {
+                    (true, _) => tracing::error!(waiting_for = %what, "{EMPTY}"),
+                    (false, true) => tracing::warn!(waiting_for = %what, "{EMPTY}"),
+                    (false, false) => tracing::info!(waiting_for = %what, "{EMPTY}"),
+                }
+                last = what;
+            }
+            tokio::time::sleep(ROUND_INTERVAL).await;
         }
         self.initialize_raft().await
     }
@@ -59,59 +107,5 @@ impl Bootstrapper {
                 caller.node_id, caller.cluster
             )
         })
-    }
-
-    fn report_waiting_with_fixed_id(&self) {
-        let (why, rebuild) = (why_no_new_cluster(&self.local), self.local.rebuild_step());
-        let remedy = format!(
-            "start it with that one, or see docs/repairing-a-cluster.md. Only if a majority of the disks is lost, {rebuild}"
-        );
-        if self.local.is_kept_from_forming() {
-            let caller = self.describe_caller();
-            let what = format!(
-                "an operator: {why}. If it is a member, its data directory is missing: {remedy}{caller}"
-            );
-            tracing::error!(waiting_for = what, "the data directory is empty");
-            self.report_waiting_for(&what);
-        } else {
-            self.report_waiting_for(&format!(
-                "a running cluster to add it, with `fencepost cluster add-node`. If it is a member already, its data \
-                 directory is missing: {remedy}"
-            ));
-            tracing::info!("waiting to be added: run `fencepost cluster add-node` on the cluster");
-        }
-    }
-
-    /// Follows what the nodes at the addresses of the initial members know, until their leader calls this node.
-    async fn wait_to_replace(&self, settings: &ReplaceSettings) {
-        let local = &self.local;
-        let mut peers = settings.peers.clone();
-        peers.retain(|_, address| *address != local.config().peer_address);
-        let no_data = match peers.is_empty() {
-            true => describe_alone(local) + &self.describe_caller(),
-            false => describe_all_blank(local),
-        };
-        let mut last_logged = String::new();
-        while local.cluster().is_none() {
-            let replies = self.hello_all(&peers).await;
-            let what = self.follow_cluster(settings, &replies).await;
-            if let Some(what) = what.as_ref().filter(|what| **what != last_logged) {
-                tracing::warn!(waiting_for = %what, "the data directory is empty, but the cluster exists");
-                last_logged.clone_from(what);
-            }
-            let mut what = what.or_else(|| describe_missing(&replies));
-            if what.is_none() && all_blank(&replies) {
-                if last_logged != no_data {
-                    tracing::error!(
-                        waiting_for = no_data,
-                        "no node in `peers` has the data of the cluster"
-                    );
-                    last_logged.clone_from(&no_data);
-                }
-                what = Some(no_data.clone());
-            }
-            self.report_waiting_for(what.as_deref().unwrap_or("a call from the leader"));
-            tokio::time::sleep(ROUND_INTERVAL).await;
-        }
     }
 }

@@ -5,15 +5,17 @@
 //!
 //! 1. A node that belongs to a cluster checks that it is still a member and lacks no entries (`rejoin`). It neither
 //!    votes nor campaigns until each member has answered, refused the connection, or been silent until the timeout.
-//! 2. A blank node forms a cluster with the other initial members (`form`), or waits until a cluster adds it (`join`).
+//! 2. A blank node waits until a cluster calls it (`join`). That is a running one that adds it, or a new one that an operator
+//!    has asked for (`form_on_request`). Only with a permit in its data directory, or with `join` turned off, does it form a
+//!    cluster unasked (`form`).
 //! 3. A blank node without a fixed id may learn that its cluster exists. It then starts again under a new id, and offers to
 //!    replace the member at its address (`blank_node`).
 //!
 //! No node creates a cluster unless all other initial members have answered that they are blank. A node that is the only
 //! initial member has no one to ask (see `sole_founder`). A node that has seen a cluster forms no other (`seen_cluster`).
-//! If all volumes are missing at once, no node has seen one, and only the setting `join` keeps them from forming a new
-//! cluster. A file in the data directory lifts this setting for a first installation. If a second cluster forms all the
-//! same, the members of both report it (`other_clusters`).
+//! If all volumes are missing at once, no node has seen one, and they look like a first installation. That is why forming
+//! needs a permission that no restart repeats. If a second cluster forms all the same, the members of both report it
+//! (`other_clusters`).
 //!
 //! A node does not exit because of a wrong setting. It cannot know which node has the wrong one, and the others continue
 //! once it is corrected. Meanwhile, `RaftNode::why_no_part` says what it waits for.
@@ -22,6 +24,7 @@
 
 pub(super) mod blank_node;
 mod form;
+pub(super) mod form_on_request;
 mod join;
 mod other_clusters;
 mod rejoin;
@@ -29,12 +32,15 @@ mod replies;
 mod seen_cluster;
 mod sole_founder;
 
-use std::sync::{Arc, atomic::AtomicUsize};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicUsize},
+};
 
 use tokio::sync::watch;
 
 use crate::raft::{
-    AppliedMembership, Bootstrap,
+    Bootstrap,
     adapter::Raft,
     base::ShutdownReason,
     identity::{Acknowledgements, ForeignCallers, Identity, LocalNode, Participation},
@@ -54,11 +60,12 @@ pub(super) struct Bootstrapper {
     network: Network,
     liveness: Arc<Liveness>,
     port: Arc<PeerPort>,
-    applied_membership: watch::Receiver<Arc<AppliedMembership>>,
     shutdown_reason: ShutdownReason,
     restart: watch::Sender<Option<Restart>>,
     foreign_callers: Arc<ForeignCallers>,
     foreign_addresses: AtomicUsize,
+    /// Set once [`Self::listen_for_members`] has returned.
+    has_listened: AtomicBool,
 }
 
 impl Bootstrapper {
@@ -69,7 +76,6 @@ impl Bootstrapper {
         network: Network,
         liveness: Arc<Liveness>,
         port: Arc<PeerPort>,
-        applied_membership: watch::Receiver<Arc<AppliedMembership>>,
         shutdown_reason: ShutdownReason,
     ) -> Self {
         let bootstrapper = Self {
@@ -80,11 +86,11 @@ impl Bootstrapper {
             network,
             liveness,
             port,
-            applied_membership,
             shutdown_reason,
             restart: watch::Sender::default(),
             foreign_callers: identity.foreign_callers(),
             foreign_addresses: AtomicUsize::new(0),
+            has_listened: AtomicBool::new(false),
         };
         if bootstrapper.local.cluster().is_none() {
             bootstrapper.report_waiting_for("the first responses of the other nodes");
@@ -93,11 +99,7 @@ impl Bootstrapper {
     }
 
     pub(super) async fn run(self: Arc<Self>) {
-        tokio::join!(
-            self.enter_cluster(),
-            self.warn_while_unsafe(),
-            self.look_for_other_clusters()
-        );
+        tokio::join!(self.enter_cluster(), self.look_for_other_clusters());
     }
 
     /// Forms, joins or rejoins a cluster. Shuts the node down if it no longer belongs to its cluster.
@@ -111,7 +113,7 @@ impl Bootstrapper {
         self.participation.enable_voting();
         self.raft.runtime_config().elect(true);
         let formed = match self.local.config().bootstrap.clone() {
-            Bootstrap::Join(_) => self.wait_to_join().await,
+            Bootstrap::Join(_) => tokio::join!(self.wait_to_join(), self.listen_for_members()).0,
             Bootstrap::Form(list) => self.form_or_join(&list).await,
         };
         self.participation.set_why_no_part(None);

@@ -1,4 +1,4 @@
-//! A blank node that has seen a cluster remembers it, and forms no other without an operator.
+//! A blank node that has seen a cluster remembers it, and forms no other, not even on request.
 //!
 //! Otherwise, nodes that lose their disks one after the other would end up all blank, and grant the held locks again.
 //!
@@ -10,7 +10,7 @@
 use super::{
     Bootstrapper,
     blank_node::predecessor,
-    replies::{PeerReplies, has_other_instance_here},
+    replies::{PeerReplies, all_blank, has_other_instance_here},
 };
 use crate::raft::{Forming, identity::LocalNode, network::PeerIntroduction};
 
@@ -18,15 +18,22 @@ impl Bootstrapper {
     /// Records it durably if `replies`, or a call to this node, show that its cluster exists or has existed.
     pub(super) async fn remember_cluster(&self, replies: &PeerReplies) -> Result<(), String> {
         let local = &self.local;
-        if local.forming() == Forming::Immediate || local.has_seen_cluster() {
+        if local.forming() == Forming::Immediate
+            || local.has_seen_cluster()
+            || local.cluster().is_some()
+        {
             return Ok(());
         }
         let issuer = local.config().issuer.as_str();
         let mut peers = replies.values().flatten().filter(|it| it.issuer == issuer);
         let witness = peers.find(|peer| shows_cluster(local, peer));
         let witness = witness.map(|peer| (peer.node_id, peer.cluster));
-        // A node that cannot call the members may still get their calls.
-        let caller = self.participation.first_caller();
+        // A node that cannot call the members may still get their calls. If one answers, its reply says more: it may be
+        // about to add this node.
+        let caller = self
+            .participation
+            .first_caller()
+            .filter(|_| all_blank(replies));
         let Some((peer, cluster)) = witness.or(caller.map(|it| (it.node_id, Some(it.cluster))))
         else {
             return Ok(());
@@ -34,7 +41,7 @@ impl Bootstrapper {
         let recorded = local.remember_cluster().await;
         recorded.map_err(|error| format!("cannot record that a cluster exists: {error}"))?;
         let cluster = cluster.map(tracing::field::display);
-        tracing::info!(
+        tracing::warn!(
             peer,
             cluster,
             "this node has seen a cluster, and may no longer form one"

@@ -2,12 +2,12 @@
 //!
 //! Its cluster may have grown, and its settings name no node that it could ask. But the members still call its address. So
 //! with an empty data directory, it first listens for as long as they may need, and forms nothing if one of them calls.
-//! That fails if they are down or cut off. A member with such settings therefore warns until they are changed.
+//! That fails if they are down or cut off.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::atomic::Ordering, time::Duration};
 
 use super::Bootstrapper;
-use crate::raft::{Forming, Timing, base::format_peers};
+use crate::raft::{Forming, Timing};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -20,7 +20,9 @@ const LISTEN_TIME_MAX: Duration = Duration::from_secs(10);
 /// How much longer the node listens while a connection is open. Its handshake may be slow.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
-const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+/// What a node waits for while it listens.
+pub(super) const LISTENING: &str =
+    "a few seconds, in case the members of an existing cluster call it";
 
 /// A leader calls with each heartbeat. If this node was the leader, the others call when their election timeouts end.
 fn listen_time(timing: Timing, peer_address: &str) -> Duration {
@@ -36,49 +38,21 @@ impl Bootstrapper {
     /// Returns when a member of a cluster has called, or has had enough time for that.
     pub(super) async fn listen_for_members(&self) {
         let local = &self.local;
-        if matches!(local.forming(), Forming::Immediate | Forming::Forbidden)
-            || !local.is_sole_founder()
-            || local.cluster().is_some()
-        {
-            return;
-        }
+        let must_listen = !matches!(local.forming(), Forming::Immediate | Forming::Forbidden)
+            && local.is_sole_founder()
+            && local.cluster().is_none();
         let time = listen_time(local.timing(), &local.config().peer_address);
-        self.participation.set_why_no_part(Some(format!(
-            "this node belongs to no cluster yet; it waits for {} ms, and forms one unless the members of a cluster call it",
-            time.as_millis()
-        )));
         // The sum of the pauses, and not the clock: a process that is stopped hears nothing.
         let mut listened = Duration::ZERO;
-        while self.participation.first_caller().is_none() {
+        while must_listen && self.participation.first_caller().is_none() {
             let is_connected = self.port.connection_counts().open > 0;
             if listened >= time + HANDSHAKE_TIME_MAX || (listened >= time && !is_connected) {
-                return;
+                break;
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
             listened += CHECK_INTERVAL;
         }
-    }
-
-    /// Warns while this node has other members, and would form a cluster without them.
-    pub(super) async fn warn_while_unsafe(&self) {
-        if !self.local.is_sole_founder() {
-            return;
-        }
-        let mut membership = self.applied_membership.clone();
-        loop {
-            let grown = membership.wait_for(|now| now.members.len() > 1).await;
-            let Ok(grown) = grown.map(|now| Arc::clone(&now)) else {
-                return;
-            };
-            let members = grown.members.iter();
-            let members = members.map(|(id, member)| (*id, member.record.peer_address.clone()));
-            tracing::warn!(
-                members = format_peers(&members.collect()),
-                "`peers` names only this node, so with an empty data directory it could form a second cluster: list all \
-                 members in `peers`, set `join`, and restart it"
-            );
-            tokio::time::sleep(WARNING_INTERVAL).await;
-        }
+        self.has_listened.store(true, Ordering::Release);
     }
 }
 

@@ -93,14 +93,9 @@ impl LocalNode {
         self.config.forming
     }
 
-    /// Whether this node saw a cluster while it was blank and could have formed one. It only joins since then.
+    /// Whether this node saw a cluster while it was blank. It only joins since then.
     pub(in crate::raft) fn has_seen_cluster(&self) -> bool {
         self.has_seen_cluster.load(Ordering::Relaxed)
-    }
-
-    /// Whether this node only joins because of what it has seen, and not because of its settings.
-    pub(in crate::raft) fn is_kept_from_forming(&self) -> bool {
-        self.has_seen_cluster() && !self.forming().has_permit()
     }
 
     /// Keeps this process, and later ones with this data directory, from forming a cluster.
@@ -109,12 +104,7 @@ impl LocalNode {
         let Some(dir) = self.config.data_dir.clone() else {
             return Ok(());
         };
-        // Without its permit, a node has the setting `join` again.
-        let record = match self.forming().has_permit() {
-            true => store::remove_forming_permit,
-            false => store::mark_cluster_seen,
-        };
-        let recorded = crate::blocking::spawn(move || record(&dir)).await;
+        let recorded = crate::blocking::spawn(move || store::mark_cluster_seen(&dir)).await;
         recorded.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
     }
 
@@ -147,9 +137,9 @@ impl LocalNode {
         }
     }
 
-    /// Whether this node is its only initial member.
+    /// Whether this node lists only itself.
     pub(in crate::raft) fn is_sole_founder(&self) -> bool {
-        matches!(&self.config.bootstrap, Bootstrap::Form(list) if list.nodes().len() == 1)
+        self.listed_nodes().keys().eq([&self.node_id])
     }
 
     /// The initial members if this node has created its cluster; otherwise empty.
@@ -170,7 +160,8 @@ impl LocalNode {
         self.cluster.get().map(|(_, key)| *key)
     }
 
-    /// Binds this node to a cluster, durably. A blocking thread waits for the disk.
+    /// Binds this node to a cluster, durably. A blocking thread waits for the disk, and finishes even if the caller
+    /// stops waiting.
     pub(in crate::raft) async fn bind(
         self: &Arc<Self>,
         cluster: ClusterId,
@@ -184,14 +175,12 @@ impl LocalNode {
                 issuer: local.config.issuer.clone(),
                 key,
                 founders,
-            })
+            })?;
+            local.cluster.get_or_init(|| (cluster, key));
+            Ok(())
         });
-        match result.await {
-            Ok(result) => result?,
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
-        }
-        self.cluster.get_or_init(|| (cluster, key));
-        Ok(())
+        let result = result.await;
+        result.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
     }
 
     pub(in crate::raft) fn now(&self) -> tokio::time::Instant {

@@ -12,6 +12,7 @@ use fencepost_core::grant::ClusterId;
 use tokio::time::Instant;
 
 use super::local_node::LocalNode;
+use crate::raft::Bootstrap;
 
 /// How long a node reports that it has refused its leader. A leader that still wants it calls again much sooner.
 const REFUSAL_SHOWN: Duration = Duration::from_secs(15);
@@ -22,7 +23,7 @@ pub(in crate::raft) struct Participation {
     why_no_part: Mutex<Option<String>>,
     /// Why and when this node, which waits to be added, has last refused its leader.
     refusal: Mutex<Option<(String, Instant)>>,
-    /// Set if this node was called while it was blank, and is its only initial member or has a permit to form.
+    /// The first member of a cluster whose call showed this blank node that it must form no other.
     first_caller: OnceLock<CallingMember>,
     /// Set once this node has asked the others whether it lacks entries.
     may_vote: AtomicBool,
@@ -81,15 +82,30 @@ impl Participation {
         self.first_caller.get().copied()
     }
 
-    /// Records the call of a node that belongs to a cluster. `receiver_id` is the node that it wants, if it says so.
-    pub(in crate::raft) fn record_caller(&self, caller: CallingMember, receiver_id: Option<u64>) {
-        let is_sole_founder = self.local.is_sole_founder();
-        if !is_sole_founder && !self.local.forming().has_permit() {
-            return;
-        }
+    /// Whether a call of any cluster keeps this node from forming one. It has no other node to ask, or its list may be
+    /// outdated.
+    pub(in crate::raft) fn yields_to_any_caller(&self) -> bool {
+        self.local.is_sole_founder() || self.local.forming().has_permit()
+    }
+
+    /// Records the call of a node that belongs to a cluster, and has this peer `address`. `receiver_id` is the node that it
+    /// wants, if it says so.
+    pub(in crate::raft) fn record_caller(
+        &self,
+        caller: CallingMember,
+        address: &str,
+        receiver_id: Option<u64>,
+    ) {
         match self.local.cluster() {
-            None => drop(self.first_caller.set(caller)),
-            Some(_) if !is_sole_founder => {}
+            None => {
+                // The names in `peers` may have moved to new machines, while the old ones still run and call them.
+                let joins = matches!(self.local.config().bootstrap, Bootstrap::Join(_));
+                let is_listed = joins && self.local.listed_nodes().values().any(|it| it == address);
+                if is_listed || self.yields_to_any_caller() {
+                    self.first_caller.get_or_init(|| caller);
+                }
+            }
+            Some(_) if !self.local.is_sole_founder() => {}
             // This node does not stop. The caller may be what is left of a cluster that was given up.
             Some(own) if own != caller.cluster && receiver_id == Some(self.local.node_id()) => {
                 tracing::error!(

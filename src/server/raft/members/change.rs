@@ -60,7 +60,7 @@ impl MemberChanges {
         let peer = reply.map_err(|error| match error {
             HelloError::WrongPort { .. } => refusal(format!("{error}: give its peer address")),
             _ => refusal(format!(
-                "{error}. Check the address, and that the node runs with --join. Then add it again"
+                "{error}. Check the address, and that the node runs. Then add it again"
             )),
         })?;
         self.check_can_join(node_id, peer_address, &peer)?;
@@ -187,7 +187,7 @@ impl MemberChanges {
         }
         if !peer.founders.is_empty() {
             return Err(refusal(format!(
-                "the node at {peer_address} would form a new cluster: start it with --join"
+                "the node at {peer_address} would form a new cluster: start it without turning `join` off"
             )));
         }
         Ok(())

@@ -39,8 +39,10 @@ pub(in crate::raft) struct PeerIntroduction {
     /// The addresses that it advertises.
     pub(in crate::raft) peer_address: String,
     pub(in crate::raft) client_address: String,
-    /// Its initial members. Empty if it waits to be added.
+    /// The nodes with which it forms a cluster by itself. Empty if it waits for a cluster or an operator.
     pub(in crate::raft) founders: BTreeMap<u64, String>,
+    /// The nodes with which an operator may form a cluster. Empty if it belongs to one, or has seen one.
+    pub(in crate::raft) initial_members: BTreeMap<u64, String>,
     pub(in crate::raft) replace_mode: ReplaceMode,
     /// What its membership says about this node.
     pub(in crate::raft) standing: Standing,
@@ -154,14 +156,7 @@ pub(in crate::raft) fn introduction(local: &LocalNode) -> wire::Introduction {
     let founders = match &local.config().bootstrap {
         Bootstrap::Join(_) => Vec::new(),
         Bootstrap::Form(_) if local.has_seen_cluster() => Vec::new(),
-        Bootstrap::Form(list) => list
-            .nodes()
-            .iter()
-            .map(|(id, address)| wire::PeerAddress {
-                node_id: *id,
-                peer_address: address.clone(),
-            })
-            .collect(),
+        Bootstrap::Form(list) => encode_peers(list.nodes()),
     };
     let replace_mode = local.replace().map(ReplaceSettings::mode);
     wire::Introduction {
@@ -198,6 +193,7 @@ fn validate_reply(reply: wire::HelloReply) -> Result<PeerIntroduction, &'static 
     }
     let members = reply.member_list.iter().flat_map(|list| &list.members);
     let listed = peer.founders.iter().chain(members);
+    let listed = listed.chain(&reply.initial_members);
     let listed = listed.map(|node| &node.peer_address);
     let addresses = [
         &peer.peer_address,
@@ -221,6 +217,7 @@ fn validate_reply(reply: wire::HelloReply) -> Result<PeerIntroduction, &'static 
         peer_address: peer.peer_address,
         client_address: peer.client_address,
         founders: by_id(peer.founders),
+        initial_members: by_id(reply.initial_members),
         standing,
         last_acknowledged: reply.held.map(|held| LogId::new(held.term, held.index)),
         absences: decode_absences(&reply.absences).ok_or("a member's instance id is invalid")?,
@@ -231,6 +228,14 @@ fn validate_reply(reply: wire::HelloReply) -> Result<PeerIntroduction, &'static 
             caller_node_id: Some(list.caller_node_id).filter(|id| *id != 0),
         }),
     })
+}
+
+pub(in crate::raft) fn encode_peers(nodes: &BTreeMap<u64, String>) -> Vec<wire::PeerAddress> {
+    let encode = |(id, address): (&u64, &String)| wire::PeerAddress {
+        node_id: *id,
+        peer_address: address.clone(),
+    };
+    nodes.iter().map(encode).collect()
 }
 
 fn by_id(nodes: Vec<wire::PeerAddress>) -> BTreeMap<u64, String> {

@@ -60,7 +60,7 @@ use convert::encode_log_id;
 use leader_probe::UnansweredProbes;
 
 pub(super) use hello::{
-    Answers, HelloError, MemberList, PeerIntroduction, introduction, is_valid_address,
+    Answers, HelloError, MemberList, PeerIntroduction, encode_peers, introduction, is_valid_address,
 };
 pub(super) use leader_probe::LeaderProbe;
 pub(super) use links::{Connectivity, Links};

@@ -29,10 +29,10 @@ use crate::{
     overload::OverloadDetector,
     port::{ConnectionCounts, Listener},
     raft::{
-        AppliedCommand, AppliedMembership, ChangeError, ClusterContact, FatalError, ForwardError,
-        ForwardedCall, LeaderHint, Leadership, NodeRecord, NotCaughtUp, OpenCall, OpenCallsHandler,
-        ProposeError, ReadError, Replacement, ReportOpenCallsError, Restart, Role, STUCK_AFTER,
-        StateView, Status,
+        AppliedCommand, AppliedMembership, ChangeError, ClusterContact, FatalError, FormOutcome,
+        ForwardError, ForwardedCall, LeaderHint, Leadership, NodeRecord, NotCaughtUp, OpenCall,
+        OpenCallsHandler, ProposeError, ReadError, Replacement, ReportOpenCallsError, Restart,
+        Role, STUCK_AFTER, StateView, Status,
         adapter::{FloorGate, Raft},
         base::{ShutdownReason, Tasks},
         bootstrap::Bootstrapper,
@@ -251,6 +251,15 @@ impl RaftNode {
 
 /// The calls of operators.
 impl RaftNode {
+    /// Forms a new cluster of the initial members.
+    ///
+    /// # Errors
+    ///
+    /// Refused unless all of them are blank, have seen no cluster, and agree on their settings.
+    pub(crate) async fn form_cluster(&self) -> Result<FormOutcome, ChangeError> {
+        self.groups.bootstrapper.form_on_request().await
+    }
+
     /// Adds a running, blank node as a learner, under an id that was never used. Returns its record in the
     /// membership.
     pub async fn add_node(

@@ -153,7 +153,6 @@ impl StartedRaft {
             network(),
             liveness(),
             port.clone(),
-            membership(),
             reason(),
         );
 

@@ -19,7 +19,7 @@ use crate::{
         network::{
             Network, Refusal,
             convert::{self, bytes16, cluster_id},
-            introduction, is_valid_address,
+            encode_peers, introduction, is_valid_address,
         },
     },
     store::{AcknowledgedEntries, BindingError, ClusterKey, InstanceId},
@@ -97,8 +97,11 @@ impl PeerValidator {
             cluster: theirs,
             node_id: node,
         };
-        self.participation
-            .record_caller(caller, Some(envelope.receiver_id));
+        self.participation.record_caller(
+            caller,
+            &envelope.sender_address,
+            Some(envelope.receiver_id),
+        );
         let mut acknowledged = envelope.acknowledged.iter();
         if acknowledged.any(|(_, last)| self.local.check_term(last.term).is_err()) {
             return Err(Refusal::NoEnvelope);
@@ -165,8 +168,8 @@ impl PeerValidator {
             instance: local.instance(),
             expected_instance: envelope.receiver_instance,
         };
-        // With `first_caller`, the node has reported more than this already.
-        if local.cluster().is_none() && self.participation.first_caller().is_none() {
+        // A node that yields to the caller reports more than this.
+        if local.cluster().is_none() && !self.participation.yields_to_any_caller() {
             // This may be the member whose data directory was lost, or a new node at the address of another
             // cluster's dead one. The sender cannot tell which, so this node keeps waiting.
             tracing::error!(cluster = %envelope.cluster, %refusal, "a cluster takes this node for one of its members");
@@ -327,7 +330,8 @@ impl PeerValidator {
         if let Some(cluster) = cluster_id(&caller.cluster_id) {
             let node_id = caller.node_id;
             let member = CallingMember { cluster, node_id };
-            self.participation.record_caller(member, None);
+            self.participation
+                .record_caller(member, &caller.peer_address, None);
             self.record_if_foreign(caller, cluster);
         }
         let acknowledged = self.acknowledgements.entries().get(instance);
@@ -340,6 +344,17 @@ impl PeerValidator {
             member_address: self.member_address(caller),
             member_list: wants_members.then(|| self.member_list(instance)).flatten(),
             absences: Vec::new(),
+            initial_members: self.initial_members(),
+        }
+    }
+
+    /// The nodes with which an operator may form a cluster.
+    fn initial_members(&self) -> Vec<wire::PeerAddress> {
+        let local = &self.local;
+        let has_seen = local.has_seen_cluster() || self.participation.first_caller().is_some();
+        match local.cluster().is_some() || has_seen {
+            true => Vec::new(),
+            false => encode_peers(local.listed_nodes()),
         }
     }
 
@@ -389,7 +404,7 @@ impl PeerValidator {
     /// A blank node that has seen a cluster takes the nodes in its list for the members. So they learn of that cluster.
     fn member_address(&self, caller: &wire::Introduction) -> String {
         let local = &self.local;
-        if local.cluster().is_none() && local.is_kept_from_forming() {
+        if local.cluster().is_none() && local.has_seen_cluster() {
             let mut listed = local.listed_nodes().values();
             let address = listed.find(|address| **address == caller.peer_address);
             return address.cloned().unwrap_or_default();

@@ -49,6 +49,8 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
         cluster.use_binary(node, &old);
     }
     start(&mut cluster);
+    // The versions differ in this default.
+    cluster.use_default_join();
     let summary = run_with(cluster, &Rng::new(seed()), async |nemesis| {
         let (endpoints, recorder) = (nemesis.cluster.endpoints(), nemesis.recorder);
         let client = Client::connect(endpoints.split(','), Options::default()).unwrap();

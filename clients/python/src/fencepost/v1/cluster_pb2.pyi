@@ -240,6 +240,16 @@ class TransferLeaderResponse(_message.Message):
     leader: _issuer_pb2.Leader
     def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., leader: _Optional[_Union[_issuer_pb2.Leader, _Mapping]] = ...) -> None: ...
 
+class FormClusterRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class FormClusterResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _issuer_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
 class UpdateNodeRequest(_message.Message):
     __slots__ = ("node_id", "peer_address", "old_process_gone")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]

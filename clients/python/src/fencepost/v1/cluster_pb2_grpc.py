@@ -89,7 +89,7 @@ class ClusterServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def AddNode(self, request, context):
-        """Adds a running, blank node (started with `--join`) as a learner: it receives the log but has no vote.
+        """Adds a running, blank node as a learner: it receives the log but has no vote.
         Node ids are never reused. Watch its progress with Status, then promote it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -308,7 +308,7 @@ class Cluster(object):
 
 
 class MembershipStub(object):
-    """Repairs of members.
+    """Forming a cluster, and repairs of members.
     """
 
     def __init__(self, channel):
@@ -317,6 +317,11 @@ class MembershipStub(object):
         Args:
             channel: A grpc.Channel.
         """
+        self.FormCluster = channel.unary_unary(
+                '/fencepost.v1.Membership/FormCluster',
+                request_serializer=fencepost_dot_v1_dot_cluster__pb2.FormClusterRequest.SerializeToString,
+                response_deserializer=fencepost_dot_v1_dot_cluster__pb2.FormClusterResponse.FromString,
+                )
         self.UpdateNode = channel.unary_unary(
                 '/fencepost.v1.Membership/UpdateNode',
                 request_serializer=fencepost_dot_v1_dot_cluster__pb2.UpdateNodeRequest.SerializeToString,
@@ -330,8 +335,17 @@ class MembershipStub(object):
 
 
 class MembershipServicer(object):
-    """Repairs of members.
+    """Forming a cluster, and repairs of members.
     """
+
+    def FormCluster(self, request, context):
+        """Forms a new cluster of the nodes in the setting `peers`. Only the one with the lowest id does that, and the call is never
+        forwarded. REFUSED unless all of them are blank, have seen no cluster, and have the same list. NO_LEADER says what the
+        node waits for: repeat the call.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
 
     def UpdateNode(self, request, context):
         """Changes the peer address of a member. Refused unless the member no longer answers at its old address, its data
@@ -352,6 +366,11 @@ class MembershipServicer(object):
 
 def add_MembershipServicer_to_server(servicer, server):
     rpc_method_handlers = {
+            'FormCluster': grpc.unary_unary_rpc_method_handler(
+                    servicer.FormCluster,
+                    request_deserializer=fencepost_dot_v1_dot_cluster__pb2.FormClusterRequest.FromString,
+                    response_serializer=fencepost_dot_v1_dot_cluster__pb2.FormClusterResponse.SerializeToString,
+            ),
             'UpdateNode': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateNode,
                     request_deserializer=fencepost_dot_v1_dot_cluster__pb2.UpdateNodeRequest.FromString,
@@ -370,8 +389,25 @@ def add_MembershipServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Membership(object):
-    """Repairs of members.
+    """Forming a cluster, and repairs of members.
     """
+
+    @staticmethod
+    def FormCluster(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/fencepost.v1.Membership/FormCluster',
+            fencepost_dot_v1_dot_cluster__pb2.FormClusterRequest.SerializeToString,
+            fencepost_dot_v1_dot_cluster__pb2.FormClusterResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 
     @staticmethod
     def UpdateNode(request,

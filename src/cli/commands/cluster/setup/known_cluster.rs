@@ -27,7 +27,7 @@ pub(super) fn enable_pin(directory: &Path) -> exit::CommandResult {
 }
 
 impl Directory {
-    pub(super) fn has_seen_cluster(&self) -> bool {
+    pub(crate) fn has_seen_cluster(&self) -> bool {
         self.path.join(CLUSTER_ID).exists()
     }
 

@@ -5,10 +5,10 @@ use std::time::Instant;
 use fencepost_proto::{failure::Failure, v1};
 
 use crate::api::{
-    base::{CallError, Priority, validate},
+    base::{CallError, Priority, no_leader, validate},
     methods::{Backend, Execution, Method, propose::change_error},
 };
-use crate::raft::Replacement;
+use crate::raft::{FormOutcome, Replacement};
 
 use super::status::member;
 
@@ -23,6 +23,48 @@ fn validate_node(node_id: u64, address: &str) -> Result<(u64, String), Failure> 
         return Err(Failure::invalid("peer_address", limit));
     }
     Ok((id, address.to_owned()))
+}
+
+#[derive(Debug)]
+pub(in crate::api) struct FormCluster;
+
+impl Method for FormCluster {
+    const PRIORITY: Priority = Priority::High;
+    type Request = v1::FormClusterRequest;
+    type Response = v1::FormClusterResponse;
+    type Validated = ();
+
+    fn validate(_request: &Self::Request) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// There is no leader yet, so each node executes the call itself.
+    async fn answer_locally(
+        backend: &Backend,
+        (): &(),
+        deadline: Instant,
+    ) -> Result<Option<Self::Response>, Failure> {
+        let caller = "";
+        let formed = Self::execute(backend, &(), Execution { caller, deadline }).await;
+        formed.map(Some).map_err(CallError::into_failure)
+    }
+
+    async fn execute(
+        backend: &Backend,
+        (): &(),
+        _execution: Execution<'_>,
+    ) -> Result<Self::Response, CallError> {
+        let outcome = backend.node.raft().form_cluster().await;
+        match outcome.map_err(change_error)? {
+            FormOutcome::Formed => Ok(v1::FormClusterResponse {
+                header: Some(backend.node.current_header()),
+            }),
+            FormOutcome::WaitingFor(what) => {
+                let why = format!("this node cannot form the cluster yet; it waits for {what}");
+                Err(CallError::Failed(no_leader(None, Some(why))))
+            }
+        }
+    }
 }
 
 #[derive(Debug)]

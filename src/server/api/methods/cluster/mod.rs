@@ -7,6 +7,6 @@ mod status;
 pub(super) use grants::FloorLimits;
 pub(in crate::api) use grants::{RaiseFloor, Revoke};
 pub(in crate::api) use members::{
-    AddNode, Promote, RemoveNode, ReplaceNode, TransferLeader, UpdateNode,
+    AddNode, FormCluster, Promote, RemoveNode, ReplaceNode, TransferLeader, UpdateNode,
 };
 pub(crate) use status::Conditions;

@@ -22,8 +22,8 @@ use crate::{
         methods::{
             Declared, Method,
             cluster::{
-                AddNode, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, TransferLeader,
-                UpdateNode,
+                AddNode, FormCluster, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke,
+                TransferLeader, UpdateNode,
             },
             guard::{Admit, HighWater, Report},
             issuer::{Acquire, Inspect, List, Release, Renew, Withdraw},
@@ -180,6 +180,7 @@ services! {
 
     Membership {
         on_leader {
+            FormCluster => form_cluster(FormClusterRequest) -> FormClusterResponse,
             UpdateNode => update_node(UpdateNodeRequest) -> UpdateNodeResponse,
             ReplaceNode => replace_node(ReplaceNodeRequest) -> ReplaceNodeResponse,
         }

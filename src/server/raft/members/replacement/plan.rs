@@ -227,6 +227,7 @@ mod tests {
                 issuer: "orders".into(),
                 peer_address: address.to_string(),
                 client_address: String::new(),
+                initial_members: BTreeMap::new(),
                 founders: BTreeMap::new(),
                 replace_mode: ReplaceMode::Automatic,
                 standing: Standing::Unspecified,

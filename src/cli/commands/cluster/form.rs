@@ -1,0 +1,159 @@
+//! `fencepost cluster form`.
+
+use std::time::{Duration, SystemTime};
+
+use fencepost::{Cause, Error, ErrorKind, NodeStatus};
+use futures_util::future::join_all;
+use serde::Serialize;
+
+use crate::output::console;
+use crate::output::exit::{self, Failure, REFUSED, UNAVAILABLE};
+use crate::session::caller::{Caller, NextStep};
+use crate::session::quorum::quorum_warning;
+use crate::text::duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Nodes with empty data directories form no cluster by themselves, because their volumes may only be missing. Start all nodes \
+of a new cluster, and run this command once, as an operator. --endpoints must include the node with the lowest id. The \
+command returns when the cluster has a leader. Nodes from `cluster install` do not need it.
+
+It refuses with exit code 3 if a node has seen a cluster, or if the nodes differ in `peers` or `issuer`. If the endpoints \
+have a working cluster already, it changes nothing, and succeeds.
+
+Never run it whenever a node or a machine starts. If all volumes are missing, the nodes look new, and their new cluster \
+would grant locks that are still in use.
+
+Examples:
+  fencepost cluster form --endpoints node-1.example.org:7100
+  fencepost cluster form --wait 10m    # while the nodes are still starting")]
+pub(super) struct Args {
+    /// How long to wait for all nodes, and for their leader
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "1m")]
+    wait: Duration,
+    /// Form no cluster after this time in UTC, such as 2026-03-01T02:00:00Z. For a job that could be started again later
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_rfc3339)]
+    not_after: Option<SystemTime>,
+    /// The caller belongs to a cluster that has formed before.
+    #[arg(skip)]
+    pub(super) knows_cluster: bool,
+}
+
+#[derive(Serialize)]
+struct FormedJson {
+    outcome: &'static str,
+    cluster_id: String,
+}
+
+pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+    let deadline = caller.client.now().plus(args.wait);
+    let (wait, mut progress) = (duration::human(args.wait), console::ProgressLine::default());
+    let mut has_formed = false;
+    loop {
+        let mut has_cluster = false;
+        // No node is asked to form a cluster while any endpoint has one.
+        let obstacle = match caller.client.status().await {
+            Ok(status) => match quorum_warning(&status) {
+                None => return report(&caller, &status, has_formed),
+                Some(warning) => {
+                    has_cluster = true;
+                    format!(
+                        "cluster {} has formed, but has no leader.\n{warning}",
+                        status.cluster_id
+                    )
+                }
+            },
+            Err(error) if !error.may_retry() => {
+                return Err(caller.report_error(&error, &NextStep::none()));
+            }
+            Err(error) if has_formed => error.to_string(),
+            Err(error) => {
+                check_may_form(&args, &error).map_err(|it| caller.report_failure("refused", it))?;
+                match ask_all(&caller).await {
+                    Ok(()) => {
+                        has_formed = true;
+                        continue;
+                    }
+                    Err(error) if !is_final(&error) => error.to_string(),
+                    // Another command may have been faster.
+                    Err(_) if caller.client.status().await.is_ok() => continue,
+                    Err(error) => return Err(caller.report_error(&error, &NextStep::none())),
+                }
+            }
+        };
+        if caller.client.now() >= deadline {
+            let message = format!("the nodes have no working cluster after {wait}: {obstacle}");
+            let failure = Failure::new(UNAVAILABLE, message)
+                .hint("It is safe to repeat the command once all nodes run.");
+            return Err(caller.report_failure("unavailable", failure));
+        }
+        // The advice for a lost quorum would mislead during the first election.
+        progress.show(match has_cluster {
+            true => format!("waiting up to {wait} for a leader"),
+            false => format!("waiting up to {wait}: {obstacle}"),
+        });
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// `no_cluster` says why no endpoint has shown a cluster.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the limit must hold for later processes too, so it needs the wall clock"
+)]
+fn check_may_form(args: &Args, no_cluster: &Error) -> exit::CommandResult {
+    let (why, remedy) = if args.knows_cluster {
+        (
+            "FENCEPOST_CLUSTER_ID, --cluster-id or --dir names an earlier cluster",
+            "If its disks are lost, see \"Lost disks\" in docs/repairing-a-cluster.md.",
+        )
+    } else if args.not_after.is_some_and(|end| SystemTime::now() > end) {
+        (
+            "the time of --not-after has passed",
+            "If the cluster is new, run the command without this option.",
+        )
+    } else {
+        return Ok(());
+    };
+    let message = format!("no cluster was formed, because {why}");
+    Err(Failure::new(REFUSED, message).hint(remedy).hint(no_cluster))
+}
+
+/// Asks all endpoints, because only the nodes know which of them has the lowest id. Returns the error that says the most.
+async fn ask_all(caller: &Caller) -> Result<(), Error> {
+    let endpoints = caller.client.endpoints();
+    let results = join_all(endpoints.iter().map(|at| caller.client.form_cluster(at))).await;
+    let rank = |result: &Result<(), Error>| match result {
+        Ok(()) => 0,
+        Err(error) if is_final(error) => 1,
+        Err(error) => match error.last_cause() {
+            Some(Cause::Unreachable { .. } | Cause::NoAnswer { .. }) => 3,
+            _ => 2,
+        },
+    };
+    let best = results.into_iter().min_by_key(rank);
+    best.expect("a client has an endpoint")
+}
+
+fn is_final(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Refused)
+        || !(error.may_retry() || error.can_have_had_effect())
+}
+
+fn report(caller: &Caller, status: &NodeStatus, has_formed: bool) -> exit::CommandResult {
+    let cluster_id = status.cluster_id.to_string();
+    let (outcome, human) = match has_formed {
+        true => ("formed", format!("Formed cluster {cluster_id}.")),
+        false => (
+            "exists",
+            format!("Cluster {cluster_id} has formed already. Nothing has changed."),
+        ),
+    };
+    let json = FormedJson {
+        outcome,
+        cluster_id,
+    };
+    caller.print(&human, &json)
+}
