@@ -1,6 +1,6 @@
 # A cluster of three nodes in the namespace `locks`, with TLS and access control. Set the image and FENCEPOST_ISSUER.
-# docs/kubernetes.md has the commands that create the secret and the access file. Once all pods are ready, set
-# FENCEPOST_JOIN to "true" and apply the file again, so that pods with empty volumes cannot form a second cluster.
+# docs/kubernetes.md has the commands that create the secret and the access file. The pods of a new cluster become
+# ready only after `fencepost cluster form`, so that pods with empty volumes cannot form a second cluster.
 # Apply a change only while all pods are ready: Kubernetes restarts them even if that stops a majority.
 #
 # tools/render-chart generates this file from the chart in deploy/helm.
@@ -87,7 +87,7 @@ spec:
   serviceName: "fencepost"
   ordinals:
     start: 1
-  # The nodes form the cluster when all of them run.
+  # No pod is ready before the others run.
   podManagementPolicy: Parallel
   # With RollingUpdate, the next pod restarts when the previous one is ready.
   updateStrategy:
@@ -145,7 +145,7 @@ spec:
             - name: FENCEPOST_HTTP_LISTEN
               value: "0.0.0.0:7300"
             - name: FENCEPOST_JOIN
-              value: "false"
+              value: "true"
             - name: FENCEPOST_LISTEN
               value: "0.0.0.0:7100"
             - name: FENCEPOST_PEER_ADVERTISE

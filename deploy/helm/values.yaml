@@ -12,9 +12,12 @@ issuer: ""
 # five pods, upgrade with nodes=5 at once: the cluster still counts their votes.
 nodes: 3
 
-# Forbids the nodes to form a new cluster. Install with false, and set it to true once all pods are ready. Otherwise pods
-# that all start with empty volumes form a new cluster, in which all locks are free.
-join: false
+# The pods of a new cluster become ready only after `fencepost cluster form`. For `helm install --wait`, a Job can run it.
+formJob:
+  # The secret with tls.crt, tls.key and ca.crt of a caller that may operate. If it is set, `helm install` adds the Job, which
+  # forms a cluster only within an hour. Every installation on empty volumes then forms one, so do not keep this in values that
+  # a tool installs again by itself. `helm upgrade`, `helm template` and Argo CD add no Job.
+  secretName: ""
 
 # RollingUpdate restarts one pod at a time. `helm upgrade` refuses this if a pod is down and the restart would stop a
 # majority. `helm rollback`, `helm template` and Argo CD cannot check: see first that all pods are ready. With OnDelete, a pod

@@ -127,6 +127,10 @@ is_ready() {
 start_pods() {
     local pod
     for pod in $(pod_names); do start_pod "$pod"; done
+}
+
+wait_for_pods() {
+    local pod
     for pod in $(pod_names); do within 60 is_ready "$pod"; done
 }
 

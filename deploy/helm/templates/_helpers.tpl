@@ -15,6 +15,25 @@
 {{- end }}
 {{- end }}
 
+{{/* The client addresses of all pods, separated by commas. */}}
+{{- define "fencepost.endpoints" -}}
+{{ include "fencepost.hosts" . | replace " " ":7100," }}:7100
+{{- end }}
+
+{{/*
+The secret of the Job that forms the cluster, if there is such a Job. For `helm template` and Argo CD, every run is an
+installation, so they get none.
+*/}}
+{{- define "fencepost.formSecret" -}}
+{{ if and .Release.IsInstall (include "fencepost.seesCluster" .) }}{{ (.Values.formJob | default dict).secretName }}{{ end }}
+{{- end }}
+
+{{/* The labels of that Job's pod. The service must not select it. */}}
+{{- define "fencepost.formLabels" -}}
+app.kubernetes.io/name: fencepost-form
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{- define "fencepost.secretName" -}}
 {{ .Values.tls.secretName | default (printf "%s-node" .Release.Name) | quote }}
 {{- end }}
@@ -89,7 +108,7 @@ matchExpressions:
   "http_listen" (printf "%s:7300" $listen)
   "peers" (join "," $peers)
   "auto_replace" "true"
-  "join" (.Values.join | default false)
+  "join" "true"
   "tls_cert" "/tls/tls.crt"
   "tls_key" "/tls/tls.key"
   "tls_ca" "/tls/ca.crt"

@@ -18,6 +18,11 @@ spec:
       {{- with .Values.networkPolicy.clients }}
       from:
         {{- toYaml . | nindent 8 }}
+        {{- if include "fencepost.formSecret" $ }}
+        - podSelector:
+            matchLabels:
+              {{- include "fencepost.formLabels" $ | nindent 14 }}
+        {{- end }}
       {{- end }}
     - ports:
         - port: 7300

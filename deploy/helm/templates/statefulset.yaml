@@ -16,7 +16,7 @@ spec:
   serviceName: {{ quote .Release.Name }}
   ordinals:
     start: 1
-  # The nodes form the cluster when all of them run.
+  # No pod is ready before the others run.
   podManagementPolicy: Parallel
   # With RollingUpdate, the next pod restarts when the previous one is ready.
   updateStrategy:
