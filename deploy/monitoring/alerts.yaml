@@ -10,7 +10,7 @@ groups:
       - record: fencepost_cluster:ready_voters:count
         expr: |
           count by (fencepost_cluster) (group by (fencepost_cluster, node_id) (
-            fencepost_build_info and ignoring (version, issuer, node_id) (
+            fencepost_build_info and on (fencepost_cluster, job, instance) (
               fencepost_ready == 1 unless ignoring (role) fencepost_role{role="learner"} == 1
             )
           ))
@@ -56,7 +56,7 @@ groups:
           (
             fencepost_cluster:ready_voters:count <= floor(fencepost_cluster:voters:max / 2) + 1
             or fencepost_cluster:ready_voters:count unless count by (fencepost_cluster) (group by (fencepost_cluster, node_id) (
-              fencepost_build_info and ignoring (version, issuer, node_id) (
+              fencepost_build_info and on (fencepost_cluster, job, instance) (
                 fencepost_ready == 1 unless fencepost_storage_space_low == 1 unless ignoring (role) fencepost_role{role="learner"} == 1
               )
             )) > 1

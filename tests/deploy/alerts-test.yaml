@@ -237,6 +237,21 @@ tests:
           - {labels: '{fencepost_cluster="a"}', value: 1}
           - {labels: '{fencepost_cluster="b"}', value: 1}
 
+  - name: FencepostNoFailureToSpare if the targets have the label `version`
+    # Prometheus then renames the node's own label.
+    interval: 1m
+    input_series:
+      - {series: 'fencepost_build_info{node_id="1",exported_version="0.2.0",version="v1",fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_ready{version="v1",fencepost_cluster="a",instance="a1"}', values: 1x30}
+      - {series: 'fencepost_voters{version="v1",fencepost_cluster="a",instance="a1"}', values: 3x30}
+      - {series: 'fencepost_build_info{node_id="2",exported_version="0.2.0",version="v1",fencepost_cluster="a",instance="a2"}', values: 1x30}
+      - {series: 'fencepost_ready{version="v1",fencepost_cluster="a",instance="a2"}', values: 1x30}
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate, severity) (ALERTS{alertname="FencepostNoFailureToSpare",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{fencepost_cluster="a"}', value: 1}
+
   - name: FencepostVoterMissing
     # A node of a has left service discovery.
     interval: 1m
