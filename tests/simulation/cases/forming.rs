@@ -5,7 +5,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::{check, ms, operator::assert_refused, quiet};
+use super::{
+    check, members::renumber_node_3, ms, operator::assert_refused, quiet, with_blank_node,
+};
 use crate::{
     control::Condition::{Blocked, Held, Killed},
     log,
@@ -74,6 +76,38 @@ fn a_node_that_only_gets_calls_of_its_cluster_prevents_another_one() {
         let killed = script.control.impose([Killed(1), Killed(2)]);
         script.nemesis.exchange_disks(&[1, 2], Vec::new()).await;
         drop((killed, firewall));
+        script.assert_stay_blank().await;
+        assert_refused(request_forming(1).await, "has seen a cluster");
+    });
+}
+
+#[test]
+fn calls_of_a_leader_that_is_not_in_peers_prevent_another_cluster() {
+    check(with_blank_node, |mut script| async move {
+        script.start().await;
+        expect("node 4 replaces node 1", script.nemesis.add_and_remove(1)).await;
+        let operator = &script.nemesis.operator;
+        while script.control.leader() != Some(4) {
+            let _ = operator.transfer_leader(Some(4)).await;
+            sleep(ms(500)).await;
+        }
+        log::expect_error("the data directory is empty");
+        let firewall = script
+            .control
+            .impose([Blocked(3, 2), Blocked(3, 4), Blocked(2, 3)]);
+        script.nemesis.exchange_disks(&[3], Vec::new()).await;
+        sleep(Duration::from_secs(5)).await;
+        assert_refused(request_forming(3).await, "has seen a cluster");
+        drop(firewall);
+    });
+}
+
+#[test]
+fn a_node_that_has_taken_a_new_id_prevents_another_cluster() {
+    check(quiet, |mut script| async move {
+        renumber_node_3(&mut script).await;
+        log::expect_error("the data directory is empty");
+        script.nemesis.exchange_disks(&[1, 2], Vec::new()).await;
         script.assert_stay_blank().await;
         assert_refused(request_forming(1).await, "has seen a cluster");
     });

@@ -150,7 +150,7 @@ fn a_leader_is_idle_while_a_new_learner_is_not_committed() {
 }
 
 /// Returns the disk that it had.
-async fn renumber_node_3(script: &mut Script) -> Vec<SimulatedDisk> {
+pub(super) async fn renumber_node_3(script: &mut Script) -> Vec<SimulatedDisk> {
     script.start().await;
     let disks = script.nemesis.exchange_disks(&[3], Vec::new()).await;
     let has_new_id = |all: &[StatusResponse]| all[0].header.as_ref().unwrap().node_id == 4;

@@ -17,7 +17,7 @@ use crate::{
     filters::Filter,
     log,
     scenario::Scenario,
-    script::{POLL_INTERVAL, Script, check_ready},
+    script::{POLL_INTERVAL, Script, check_ready, expect},
     search::Test,
 };
 
@@ -272,6 +272,28 @@ fn a_leader_with_clients_stays_ready_if_its_only_follower_cannot_call_it() {
             assert!(script.burst().await);
             assert_ready_for(ms(1_000), &[leader]).await;
         }
+    });
+}
+
+/// The successor cannot store its vote.
+#[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
+fn a_leader_pauses_after_a_transfer_that_has_timed_out() {
+    check(quiet, |mut script| async move {
+        let leader = script.settle().await;
+        let _faults = script.control.impose([
+            Filtered(leader, Filter::CallsIn(&[PEER_PORT])),
+            SlowDisk(leader % 3 + 1, 2 * TTL),
+            SlowDisk((leader + 1) % 3 + 1, 2 * TTL),
+        ]);
+        let fails = async {
+            while !log::contains("could not transfer leadership") {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        expect("a transfer fails", fails).await;
+        log::forbid("handing the leadership over");
+        sleep(ms(9_000)).await;
     });
 }
 

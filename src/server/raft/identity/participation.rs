@@ -98,10 +98,12 @@ impl Participation {
     ) {
         match self.local.cluster() {
             None => {
-                // The names in `peers` may have moved to new machines, while the old ones still run and call them.
                 let joins = matches!(self.local.config().bootstrap, Bootstrap::Join(_));
-                let is_listed = joins && self.local.listed_nodes().values().any(|it| it == address);
-                if is_listed || self.yields_to_any_caller() {
+                // The names in `peers` may have moved to new machines, while the old ones still run and call them.
+                let is_listed = self.local.listed_nodes().values().any(|it| it == address);
+                // Members that were added later are not listed.
+                let wants_this_node = receiver_id == Some(self.local.node_id());
+                if (joins && (is_listed || wants_this_node)) || self.yields_to_any_caller() {
                     self.first_caller.get_or_init(|| caller);
                 }
             }
