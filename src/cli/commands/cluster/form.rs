@@ -50,13 +50,13 @@ struct FormedJson {
 pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let deadline = caller.client.now().plus(args.wait);
     let (wait, mut progress) = (duration::human(args.wait), console::ProgressLine::default());
-    let mut has_formed = false;
+    let (mut has_formed, mut may_have_formed) = (false, false);
     loop {
         let mut has_cluster = false;
         // No node is asked to form a cluster while any endpoint has one.
         let obstacle = match caller.client.status().await {
             Ok(status) => match quorum_warning(&status) {
-                None => return report(&caller, &status, has_formed),
+                None => return report(&caller, &status, has_formed, may_have_formed),
                 Some(warning) => {
                     has_cluster = true;
                     format!(
@@ -71,7 +71,11 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
             Err(error) if has_formed => error.to_string(),
             Err(error) => {
                 check_may_form(&args, &error).map_err(|it| caller.report_failure("refused", it))?;
-                match ask_all(&caller).await {
+                let results = ask_all(&caller).await;
+                may_have_formed |= results
+                    .iter()
+                    .any(|it| it.as_ref().is_err_and(Error::can_have_had_effect));
+                match most_telling(results) {
                     Ok(()) => {
                         has_formed = true;
                         continue;
@@ -121,10 +125,13 @@ fn check_may_form(args: &Args, no_cluster: &Error) -> exit::CommandResult {
     Err(Failure::new(REFUSED, message).hint(remedy).hint(no_cluster))
 }
 
-/// Asks all endpoints, because only the nodes know which of them has the lowest id. Returns the error that says the most.
-async fn ask_all(caller: &Caller) -> Result<(), Error> {
+/// Asks all endpoints, because only the nodes know which of them has the lowest id.
+async fn ask_all(caller: &Caller) -> Vec<Result<(), Error>> {
     let endpoints = caller.client.endpoints();
-    let results = join_all(endpoints.iter().map(|at| caller.client.form_cluster(at))).await;
+    join_all(endpoints.iter().map(|at| caller.client.form_cluster(at))).await
+}
+
+fn most_telling(results: Vec<Result<(), Error>>) -> Result<(), Error> {
     let rank = |result: &Result<(), Error>| match result {
         Ok(()) => 0,
         Err(error) if is_final(error) => 1,
@@ -142,11 +149,22 @@ fn is_final(error: &Error) -> bool {
         || !(error.may_retry() || error.can_have_had_effect())
 }
 
-fn report(caller: &Caller, status: &NodeStatus, has_formed: bool) -> exit::CommandResult {
+fn report(
+    caller: &Caller,
+    status: &NodeStatus,
+    has_formed: bool,
+    may_have_formed: bool,
+) -> exit::CommandResult {
     let cluster_id = status.cluster_id.to_string();
-    let (outcome, human) = match has_formed {
-        true => ("formed", format!("Formed cluster {cluster_id}.")),
-        false => (
+    let (outcome, human) = match (has_formed, may_have_formed) {
+        (true, _) => ("formed", format!("Formed cluster {cluster_id}.")),
+        (false, true) => (
+            "unknown",
+            format!(
+                "Cluster {cluster_id} works. This command may have formed it, but a node's response was lost."
+            ),
+        ),
+        (false, false) => (
             "exists",
             format!("Cluster {cluster_id} has formed already. Nothing has changed."),
         ),
