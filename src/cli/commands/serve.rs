@@ -178,6 +178,9 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     for warning in of_variables {
         tracing::warn!(target: LOG_TARGET, "{warning}");
     }
+    if let Some(warning) = config.join_warning() {
+        tracing::warn!(target: LOG_TARGET, "{warning}");
+    }
     if let Some(warning) = unoptimized::warning() {
         tracing::warn!(target: LOG_TARGET, "{warning}");
     }

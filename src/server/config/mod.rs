@@ -187,6 +187,7 @@ impl Config {
         {
             warnings.push("tls-peer-name has no effect without tls-cert".to_owned());
         }
+        warnings.extend(self.join_warning().map(str::to_owned));
         warnings.extend(self.audit_log_warning());
         // A pipe can be read only once.
         if let Some(path) = self.access_file.as_ref().filter(|path| path.is_file())
@@ -196,6 +197,15 @@ impl Config {
             warnings.extend(rules.warnings.iter().map(in_file));
         }
         warnings
+    }
+
+    /// Notices `join = false` outside a test. The files of older installations may still have it.
+    #[must_use]
+    pub fn join_warning(&self) -> Option<&'static str> {
+        (!self.joins && !self.peer_listen.ip().is_loopback()).then_some(
+            "join is off, so nodes that all start without their data form a new cluster, and grant locks that are still \
+             in use; remove the setting, except in tests",
+        )
     }
 
     /// Notices a value such as `false`, which turns the log on. Includes the words that other programs accept for a switch.

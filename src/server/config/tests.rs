@@ -457,6 +457,16 @@ fn a_setting_without_effect_causes_a_warning() {
 }
 
 #[test]
+fn turning_join_off_causes_a_warning_except_on_loopback() {
+    let mut config = Config::from_sources(&with_flag("join", "false")).unwrap();
+    assert!(config.warnings().is_empty());
+    config.peer_listen = "192.0.2.1:7200".parse().unwrap();
+    assert!(config.warnings().concat().contains("join is off"));
+    config.joins = true;
+    assert!(config.warnings().is_empty());
+}
+
+#[test]
 fn an_audit_log_that_looks_like_a_switch_is_a_file_with_a_warning() {
     let config = |path| Config::from_sources(&with_flag("audit-log", path)).unwrap();
     for path in ["false", "False", "0", "off", "true"] {
