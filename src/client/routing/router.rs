@@ -14,7 +14,8 @@ use crate::base::address::Address;
 use crate::base::clock::BootInstant;
 
 /// How long a node that could not be reached comes last. Other nodes forward calls in the meantime. The time doubles
-/// with each further failure, because this client also follows hints to addresses that it may never reach.
+/// with each further failure, because this client also follows hints to addresses that it may never reach. It does not
+/// while all nodes are silent: after such an outage, the calls must soon return to the leader.
 pub(crate) const UNREACHABLE_FOR: Duration = Duration::from_secs(2);
 const UNREACHABLE_FOR_MAX: Duration = Duration::from_secs(32);
 
@@ -69,6 +70,8 @@ struct UnreachableNode {
     until: BootInstant,
     /// How long it was avoided after the last failure.
     avoided_for: Duration,
+    /// Whether another node has answered since that failure.
+    fails_alone: bool,
 }
 
 impl Router {
@@ -253,7 +256,9 @@ impl Router {
         if let Some(node) = self.unreachable.iter_mut().find(known) {
             // Calls that fail at the same time count as one failure.
             if node.until <= now {
-                node.avoided_for = (node.avoided_for * 2).min(longest);
+                if std::mem::take(&mut node.fails_alone) {
+                    node.avoided_for = (node.avoided_for * 2).min(longest);
+                }
                 node.until = now.plus(node.avoided_for);
             }
             return;
@@ -266,6 +271,7 @@ impl Router {
                 address: address.clone(),
                 until: now.plus(UNREACHABLE_FOR),
                 avoided_for: UNREACHABLE_FOR,
+                fails_alone: false,
             });
         }
     }
@@ -287,6 +293,9 @@ impl Router {
     pub(crate) fn mark_reachable(&mut self, address: &Address) {
         self.silent.clear();
         self.unreachable.retain(|node| node.address != *address);
+        for node in &mut self.unreachable {
+            node.fails_alone = true;
+        }
     }
 
     /// Ignores hints that name `address`, because it belongs to another cluster. Returns false if it is a
@@ -417,11 +426,26 @@ mod tests {
             let end = now.plus(Duration::from_secs(seconds));
             assert!(router.is_unreachable(&at(1), end.minus(Duration::from_millis(1))));
             assert!(!router.is_unreachable(&at(1), end), "after {seconds} s");
+            router.mark_reachable(&at(2));
             now = end;
         }
         router.mark_reachable(&at(1));
         router.mark_unreachable(&at(1), now);
         assert!(!router.is_unreachable(&at(1), now.plus(UNREACHABLE_FOR)));
+    }
+
+    #[test]
+    fn the_client_returns_to_the_leader_soon_after_an_outage_of_all_nodes() {
+        let (mut router, mut now) = (three(), NOW);
+        for _ in 0..8 {
+            for node in 1..=3 {
+                router.mark_unreachable(&at(node), now);
+            }
+            now = now.plus(UNREACHABLE_FOR);
+        }
+        router.mark_reachable(&at(1));
+        router.learn_leader("127.0.0.1:3", None, now);
+        assert_eq!(router.next(&[], now), Some(at(3)));
     }
 
     #[test]
