@@ -187,14 +187,16 @@ async fn a_wait_ends_as_an_outage_unless_a_working_node_has_accepted_it_in_time(
         })
         .await;
         node.configure(|node| node.in_touch = in_touch);
-        let hold = client.hold(&"jobs".parse().unwrap()).wait(LONG_TIMEOUT);
+        // A longer stay at one node would itself show that the node works.
+        let wait = 3 * SECOND;
+        let hold = client.hold(&"jobs".parse().unwrap()).wait(wait);
         let hold = tokio::spawn(hold.into_future());
         expect_acquires(&node, 2).await;
         let before = node.count("status");
         clock.advance(ACCEPT_INTERVAL);
         wait_until("the client asks", || node.count("status") > before).await;
         sleep(SECOND / 5).await;
-        clock.advance(LONG_TIMEOUT);
+        clock.advance(wait);
         signal.notify_one();
         let error = in_time(hold).await.unwrap().unwrap_err();
         assert_eq!(
