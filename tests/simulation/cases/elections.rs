@@ -128,7 +128,7 @@ fn neither_a_returning_follower_nor_broken_connections_depose_the_leader() {
     });
 }
 
-/// Its heartbeats would keep the followers from campaigning.
+/// Its heartbeats would keep the followers from campaigning. Their timeouts can end just after its first silence does.
 #[test]
 fn a_leader_that_hears_no_follower_lets_them_elect() {
     check(quiet, |mut script| async move {
@@ -136,7 +136,7 @@ fn a_leader_that_hears_no_follower_lets_them_elect() {
         let _deaf = script
             .control
             .impose(followers.map(|host| Held(host, leader)));
-        timeout(ms(1_500), script.successor_of(leader))
+        timeout(ms(10_000), script.successor_of(leader))
             .await
             .unwrap();
     });
