@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::{check, ms, quiet, readiness::assert_ready_for};
 use crate::{
     control::{
-        Condition::{Filtered, Killed, SlowDisk},
+        Condition::{Filtered, Held, Killed, SlowDisk},
         Host, Imposed, PEER_PORT,
     },
     filters::Filter,
@@ -275,25 +275,32 @@ fn a_leader_with_clients_stays_ready_if_its_only_follower_cannot_call_it() {
     });
 }
 
-/// The successor cannot store its vote.
+async fn wait_for_log(text: &str) {
+    let is_logged = async {
+        while !log::contains(text) {
+            sleep(ms(2)).await;
+        }
+    };
+    expect(text, is_logged).await;
+}
+
+/// The followers lose each other during the transfer, so the leader wins again.
 #[test]
 #[ignore = "slow without optimization; `.ci/run simulation` runs it"]
-fn a_leader_pauses_after_a_transfer_that_has_timed_out() {
+fn the_pause_after_a_failed_transfer_begins_at_its_end() {
+    const ATTEMPT: &str = "handing the leadership over";
     check(quiet, |mut script| async move {
         let leader = script.settle().await;
-        let _faults = script.control.impose([
-            Filtered(leader, Filter::CallsIn(&[PEER_PORT])),
-            SlowDisk(leader % 3 + 1, 2 * TTL),
-            SlowDisk((leader + 1) % 3 + 1, 2 * TTL),
-        ]);
-        let fails = async {
-            while !log::contains("could not transfer leadership") {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        expect("a transfer fails", fails).await;
-        log::forbid("handing the leadership over");
-        sleep(ms(9_000)).await;
+        let (one, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        let firewall = Filtered(leader, Filter::CallsIn(&[PEER_PORT]));
+        let _firewall = script.control.impose([firewall]);
+        wait_for_log(ATTEMPT).await;
+        let split = script.control.impose([Held(one, other), Held(other, one)]);
+        wait_for_log("could not transfer leadership").await;
+        log::forbid(ATTEMPT);
+        drop(split);
+        sleep(ms(9_900)).await;
+        assert_eq!(script.control.leader(), Some(leader));
     });
 }
 
