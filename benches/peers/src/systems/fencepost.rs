@@ -73,7 +73,7 @@ impl Cluster {
             let directory = server::create_directory(parent, &format!("{name}-{id}"))?;
             let node_id = id.to_string();
             let (client, peer, http) = (address(id - 1), address(id + 2), address(id + 5));
-            std::fs::write(directory.join("node.toml"), "join = false\n")?;
+            fs::write(directory.join("node.toml"), "join = false\n")?;
             let mut arguments = vec![
                 "serve",
                 "--config=node.toml",
