@@ -82,11 +82,12 @@ def test_server_that_is_slow_in_a_login(shop, remedy, without, replication):
     assert has_session(stale) != remedy
 
 
-def reads_the_earlier_write(shop, commit):
+def reads_the_earlier_write(shop, remedy, commit):
     """Starts the next job, commits an earlier holder's write, and returns whether the job has seen it."""
     job = shop.start_login(6, *INCREMENT)
     waits = "SELECT 1 FROM pg_stat_activity WHERE wait_event_type IN ('Lock', 'Timeout') AND datname = current_database()"
-    until(lambda: shop.sql(waits))
+    # The gate also sleeps for other reasons. Only when the job itself waits for the row has it read the old value.
+    until(lambda: shop.sql(waits if remedy else f"{waits} AND usename = '{shop.name}_6'"))
     commit()
     return succeeds(finish(job)) == "1"
 
@@ -95,14 +96,14 @@ def test_prepared_transaction_that_commits_later(shop, remedy, without):
     without(("EXIT WHEN cardinality(pending) = 0", "EXIT"))
     succeeds(shop.login(5, *psql("BEGIN; UPDATE counter SET n = 1; PREPARE TRANSACTION 'late'")))
     until(lambda: not shop.sql(f"SELECT 1 FROM pg_stat_activity WHERE usename = '{shop.name}_5'"))
-    assert reads_the_earlier_write(shop, lambda: shop.sql("COMMIT PREPARED 'late'")) == remedy
+    assert reads_the_earlier_write(shop, remedy, lambda: shop.sql("COMMIT PREPARED 'late'")) == remedy
 
 
 def test_older_fenced_transaction_that_is_open(shop, remedy, without):
     without((f'PERFORM "{shop.name}_gate".raise_mark()', "NULL"))
     older = shop.connect(shop.url(shop.app))
     older.execute(f"BEGIN; {FENCE.format(5)}; UPDATE counter SET n = 1")
-    assert reads_the_earlier_write(shop, lambda: older.execute("COMMIT")) == remedy
+    assert reads_the_earlier_write(shop, remedy, lambda: older.execute("COMMIT")) == remedy
 
 
 def test_role_that_is_created_again(shop, remedy, without):
