@@ -109,10 +109,10 @@ pub(super) async fn run() {
 
 fn options() -> Options {
     let mut options = Options::from_env();
-    // Unlike the other libraries, this one does not read the variable. The cases that depend on it give whole seconds.
-    let timeout = env::var("FENCEPOST_TIMEOUT").unwrap_or_default();
-    if let Ok(seconds) = timeout.trim_end_matches('s').parse() {
-        options = options.timeout(Duration::from_secs(seconds));
+    // Unlike the other libraries, this one does not read the variable.
+    if let Ok(timeout) = env::var("FENCEPOST_TIMEOUT") {
+        options = options
+            .timeout(humantime::parse_duration(&timeout).expect("FENCEPOST_TIMEOUT is a duration"));
     }
     match env::args().next_back().as_deref() {
         Some("--events") => options.listener(print_heard),
