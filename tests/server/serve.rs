@@ -86,7 +86,6 @@ fn check_prints_the_effective_configuration_and_changes_nothing() {
 
 #[test]
 fn a_misspelled_variable_stops_the_check_and_the_first_start_but_no_member() {
-    const WARNING: &str = "did you mean FENCEPOST_DATA_DIR?";
     const ERROR: &str = "rename it to FENCEPOST_DATA_DIR";
     let nodes = Nodes::prepare(1);
     let misspelled = |mut command: Command| {
@@ -96,7 +95,7 @@ fn a_misspelled_variable_stops_the_check_and_the_first_start_but_no_member() {
     let output = misspelled(with_flags(&nodes, 0)).output().unwrap();
     ends_with(&output, 10, &[ERROR]);
     let output = misspelled(fencepost(&["serve"])).output().unwrap();
-    ends_with(&output, 10, &[WARNING, "data-dir is missing"]);
+    ends_with(&output, 10, &[ERROR, "data-dir is missing"]);
 
     let first = Process::spawn(with_flags(&nodes, 0).stdout(Stdio::null()));
     block_until("the node has a cluster", || {
@@ -112,7 +111,7 @@ fn a_misspelled_variable_stops_the_check_and_the_first_start_but_no_member() {
     let _node = Process::spawn(serve.stdout(Stdio::null()));
     block_until("the node has warned and started", || {
         let log = std::fs::read_to_string(&log).unwrap();
-        log.contains(WARNING) && log.contains("listening")
+        log.contains(ERROR) && log.contains("listening")
     });
 }
 
@@ -125,7 +124,11 @@ fn no_variable_of_a_documented_command_is_taken_for_a_mistake() {
     let variables = names.map(|name| (name.to_owned(), "1".to_owned()));
     let sources = Sources::default().with_environment(variables);
     assert!(sources.environment.contains_key("FENCEPOST_ENDPOINTS"));
-    assert_eq!(sources.warnings(), [""; 0]);
+    let mistakes = sources.mistakes();
+    assert!(
+        mistakes.misspellings.is_empty() && mistakes.warnings.is_empty(),
+        "{mistakes:?}"
+    );
 }
 
 #[test]

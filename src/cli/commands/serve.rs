@@ -149,16 +149,25 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let sources = args.sources.with_environment(variables);
-    let (of_variables, spelling) = (sources.warnings(), sources.check_spelling());
-    let config = load_config(sources, file.as_deref());
-    if config.is_err() {
-        // A misspelled variable may be why a setting is missing. The exit code must not depend on this output.
-        let _ = console::warn(of_variables.clone());
-    }
-    let config = config.map_err(|errors| node_failure(&errors.into()))?;
-    if args.check || is_blank(&config.data_dir) {
-        spelling.map_err(|errors| node_failure(&errors.into()))?;
-    }
+    let mistakes = sources.mistakes();
+    let mut of_variables = mistakes.warnings;
+    let config = match load_config(sources, file.as_deref()) {
+        Ok(config) if mistakes.misspellings.is_empty() => config,
+        // A node with data must start all the same, because its cluster may need it.
+        Ok(config) if !args.check && !is_blank(&config.data_dir) => {
+            of_variables.extend(mistakes.misspellings.iter().map(ToString::to_string));
+            config
+        }
+        refused => {
+            // An unknown variable may be why a setting is missing. The exit code must not depend on this output.
+            let _ = console::warn(of_variables);
+            let mut errors = ConfigErrors(mistakes.misspellings);
+            errors
+                .0
+                .extend(refused.err().into_iter().flat_map(|it| it.0));
+            return Err(node_failure(&errors.into()));
+        }
+    };
     if args.check {
         io::stdout().lock().write_all(report(&config).as_bytes())?;
         let of_unit = file

@@ -25,6 +25,7 @@ pub use identity::is_blank;
 pub use report::report;
 use sources::RawValue;
 pub use sources::{Source, Sources};
+pub use variables::VariableMistakes;
 
 /// A configuration error.
 #[derive(Clone, Debug, PartialEq, Eq)]

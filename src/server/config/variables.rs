@@ -1,7 +1,7 @@
 //! Finds likely mistakes in the environment of a node. Other programs share it, so only a misspelled setting can be an error.
 
 use super::{
-    ConfigError, ConfigErrors, Sources,
+    ConfigError, Sources,
     settings::{CONFIG_ENV, SETTINGS, Setting},
     sources::{VARIABLE_PREFIX, nearest},
 };
@@ -27,47 +27,53 @@ const OF_CLIENTS: [&str; 17] = [
     "TOKEN",
 ];
 
-impl Sources {
-    /// Returns likely mistakes in the variables, such as an unknown name.
-    #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
-        self.environment
-            .iter()
-            .filter(|(_, value)| !value.is_empty())
-            .filter_map(|(variable, value)| warning(variable, value))
-            .collect()
-    }
+/// The likely mistakes in a node's variables. None shows a value, because it may be a secret.
+#[derive(Debug, Default)]
+pub struct VariableMistakes {
+    /// Variables whose names are close to that of a setting.
+    pub misspellings: Vec<ConfigError>,
+    /// Other unknown names, and suspicious values.
+    pub warnings: Vec<String>,
+}
 
-    /// Checks that no variable is a misspelled setting. A node with data must start all the same, because its cluster may
-    /// need it.
-    ///
-    /// # Errors
-    ///
-    /// One for each such variable.
-    pub fn check_spelling(&self) -> Result<(), ConfigErrors> {
-        let variables = self.environment.iter();
-        let errors: Vec<_> = variables
-            .filter_map(|(variable, value)| misspelling(variable, value))
-            .collect();
-        match errors.is_empty() {
-            true => Ok(()),
-            false => Err(ConfigErrors(errors)),
+impl Sources {
+    /// Finds likely mistakes in the variables, such as an unknown name.
+    #[must_use]
+    pub fn mistakes(&self) -> VariableMistakes {
+        let mut mistakes = VariableMistakes::default();
+        for (variable, value) in &self.environment {
+            match variable.strip_prefix(VARIABLE_PREFIX) {
+                Some(name) if !value.is_empty() => mistakes.check(name, value),
+                _ => {}
+            }
         }
+        mistakes
     }
 }
 
-/// A setting's name with a suffix is no misspelling: a script may keep its own values in such variables.
-fn misspelling(variable: &str, value: &str) -> Option<ConfigError> {
-    let name = variable.strip_prefix(VARIABLE_PREFIX)?;
-    let has_suffix = node_variables().any(|known| name.starts_with(&known));
-    if value.is_empty() || has_suffix || is_known(name, value) {
-        return None;
+impl VariableMistakes {
+    fn check(&mut self, name: &str, value: &str) {
+        let variable = format!("{VARIABLE_PREFIX}{}", name.escape_debug());
+        if let Some((syntax, remedy)) = stray_syntax(value).zip(remedy_for_stray_syntax(name)) {
+            self.warnings
+                .push(format!("{variable} has {syntax} in its value; {remedy}"));
+        }
+        if is_known(name, value) {
+            return;
+        }
+        // A setting's name with a suffix is no misspelling: a script may keep its own values in such variables.
+        let has_suffix = node_variables().any(|known| name.starts_with(&known));
+        let ignored = format!("{variable} is not a setting, so the node ignores it");
+        match nearest(&name.to_ascii_uppercase(), node_variables()) {
+            Some(setting) if has_suffix => {
+                self.warnings.push(format!("{ignored}; did you mean {VARIABLE_PREFIX}{setting}?"));
+            }
+            Some(setting) => self.misspellings.push(ConfigError::general(format!(
+                "{variable} looks like a misspelled setting: rename it to {VARIABLE_PREFIX}{setting}, or remove it"
+            ))),
+            None => self.warnings.push(ignored),
+        }
     }
-    let setting = nearest(&name.to_ascii_uppercase(), node_variables())?;
-    Some(ConfigError::general(format!(
-        "{} looks like a misspelled setting: rename it to {VARIABLE_PREFIX}{setting}, or remove it",
-        variable.escape_debug()
-    )))
 }
 
 /// Whether a node, a client, a test or Kubernetes uses this name.
@@ -77,24 +83,6 @@ fn is_known(name: &str, value: &str) -> bool {
         || name.starts_with("TEST_")
         || name == "BINARY"
         || is_service_link(name, value)
-}
-
-/// No warning shows a value, because it may be a secret.
-fn warning(variable: &str, value: &str) -> Option<String> {
-    let name = variable.strip_prefix(VARIABLE_PREFIX)?;
-    if let Some((syntax, remedy)) = stray_syntax(value).zip(remedy_for_stray_syntax(name)) {
-        return Some(format!("{variable} has {syntax} in its value; {remedy}"));
-    }
-    if is_known(name, value) {
-        return None;
-    }
-    let suggestion = nearest(&name.to_ascii_uppercase(), node_variables())
-        .map(|known| format!("; did you mean {VARIABLE_PREFIX}{known}?"))
-        .unwrap_or_default();
-    let variable = variable.escape_debug();
-    Some(format!(
-        "{variable} is not a setting, so the node ignores it{suggestion}"
-    ))
 }
 
 /// Finds what some readers of an environment file leave in a value.
@@ -148,23 +136,26 @@ fn is_service_link(name: &str, value: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn warnings(assignment: &str) -> String {
+    fn mistakes(assignment: &str) -> VariableMistakes {
         let (name, value) = assignment.split_once('=').unwrap();
         let variable = (format!("FENCEPOST_{name}"), value.to_owned());
         let sources = Sources::default().with_environment([variable]);
-        sources.warnings().concat()
+        sources.mistakes()
+    }
+
+    fn warnings(assignment: &str) -> String {
+        let mistakes = mistakes(assignment);
+        assert!(mistakes.misspellings.is_empty(), "{mistakes:?}");
+        mistakes.warnings.concat()
     }
 
     #[test]
-    fn a_misspelled_variable_gets_the_nearest_setting() {
+    fn a_setting_with_a_suffix_causes_a_warning_that_names_it() {
         for (wrong, right) in [
-            ("AUDITLOG", "AUDIT_LOG"),
-            ("MAX_CONNECTION", "MAX_CONNECTIONS"),
             ("HEARTBEAT_INTERVAL", "HEARTBEAT"),
             ("ISSUER_NAME", "ISSUER"),
             ("CONFIG_FILE", "CONFIG"),
             ("LISTEN_PORT", "LISTEN"),
-            ("log-level", "LOG_LEVEL"),
         ] {
             let expected = format!(
                 "FENCEPOST_{wrong} is not a setting, so the node ignores it; did you mean FENCEPOST_{right}?"
@@ -176,18 +167,14 @@ mod tests {
 
     #[test]
     fn only_a_misspelling_is_an_error() {
-        let check = |name: &str, value: &str| {
-            let variable = (format!("FENCEPOST_{name}"), value.to_owned());
-            let sources = Sources::default().with_environment([variable]);
-            sources.check_spelling().map_err(|error| error.to_string())
-        };
         for (wrong, right) in [
             ("JION", "JOIN"),
             ("join", "JOIN"),
+            ("log-level", "LOG_LEVEL"),
             ("AUDITLOG", "AUDIT_LOG"),
             ("MAX_CONNECTION", "MAX_CONNECTIONS"),
         ] {
-            let error = check(wrong, "1").unwrap_err();
+            let error = mistakes(&format!("{wrong}=1")).misspellings[0].to_string();
             assert!(error.contains(&format!("to FENCEPOST_{right},")), "{error}");
         }
         for (name, value) in [
@@ -198,7 +185,7 @@ mod tests {
             ("PEER_PORT", "tcp://10.0.0.1:7200"),
             ("PEER_SERVICE_HOST", "10.0.0.1"),
         ] {
-            assert_eq!(check(name, value), Ok(()));
+            assert!(mistakes(&format!("{name}={value}")).misspellings.is_empty());
         }
     }
 
