@@ -307,7 +307,7 @@ fn explain(error: &Error, next: &NextStep, caller: &Caller) -> Failure {
         _ if has_advice => failure,
         _ if error.can_have_had_effect() => next.add_to(failure),
         ErrorKind::Unavailable if matches!(error.last_cause(), Some(Cause::Forming { .. })) => {
-            failure.hint("It is safe to try again once the nodes have formed the cluster.")
+            failure.hint("It is safe to try again once the nodes have a cluster.")
         }
         // The message names the cause, which is not a lost majority.
         ErrorKind::Unavailable if error.is_unsupported() => failure,

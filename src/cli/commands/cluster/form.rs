@@ -41,22 +41,59 @@ pub(super) struct Args {
     pub(super) knows_cluster: bool,
 }
 
+/// What this command has done, if the cluster works.
+#[derive(Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Outcome {
+    /// Nothing.
+    Exists,
+    /// A request may have formed the cluster, but its response was lost.
+    Unknown,
+    Formed,
+}
+
+impl Outcome {
+    fn describe(self, cluster_id: &str) -> String {
+        match self {
+            Self::Exists => {
+                format!("Cluster {cluster_id} has formed already. Nothing has changed.")
+            }
+            Self::Unknown => format!(
+                "Cluster {cluster_id} works. This command may have formed it, but a node's response was lost."
+            ),
+            Self::Formed => format!("Formed cluster {cluster_id}."),
+        }
+    }
+
+    /// The outcome after a round of requests.
+    fn after(self, results: &[Result<(), Error>]) -> Self {
+        let mut errors = results.iter().filter_map(|it| it.as_ref().err());
+        if results.iter().any(Result::is_ok) {
+            Self::Formed
+        } else if errors.any(Error::can_have_had_effect) {
+            Self::Unknown
+        } else {
+            self
+        }
+    }
+}
+
 #[derive(Serialize)]
 struct FormedJson {
-    outcome: &'static str,
+    outcome: Outcome,
     cluster_id: String,
 }
 
 pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let deadline = caller.client.now().plus(args.wait);
     let (wait, mut progress) = (duration::human(args.wait), console::ProgressLine::default());
-    let (mut has_formed, mut may_have_formed) = (false, false);
+    let mut outcome = Outcome::Exists;
     loop {
         let mut has_cluster = false;
         // No node is asked to form a cluster while any endpoint has one.
         let obstacle = match caller.client.status().await {
             Ok(status) => match quorum_warning(&status) {
-                None => return report(&caller, &status, has_formed, may_have_formed),
+                None => return report(&caller, &status, outcome),
                 Some(warning) => {
                     has_cluster = true;
                     format!(
@@ -68,18 +105,13 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
             Err(error) if !error.may_retry() => {
                 return Err(caller.report_error(&error, &NextStep::none()));
             }
-            Err(error) if has_formed => error.to_string(),
+            Err(error) if outcome == Outcome::Formed => error.to_string(),
             Err(error) => {
                 check_may_form(&args, &error).map_err(|it| caller.report_failure("refused", it))?;
                 let results = ask_all(&caller).await;
-                may_have_formed |= results
-                    .iter()
-                    .any(|it| it.as_ref().is_err_and(Error::can_have_had_effect));
+                outcome = outcome.after(&results);
                 match most_telling(results) {
-                    Ok(()) => {
-                        has_formed = true;
-                        continue;
-                    }
+                    Ok(()) => continue,
                     Err(error) if !is_final(&error) => error.to_string(),
                     // Another command may have been faster.
                     Err(_) if caller.client.status().await.is_ok() => continue,
@@ -90,7 +122,7 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         if caller.client.now() >= deadline {
             let message = format!("the nodes have no working cluster after {wait}: {obstacle}");
             let failure = Failure::new(UNAVAILABLE, message)
-                .hint("It is safe to repeat the command once all nodes run.");
+                .hint("Remove that obstacle, and repeat the command.");
             return Err(caller.report_failure("unavailable", failure));
         }
         // The advice for a lost quorum would mislead during the first election.
@@ -149,26 +181,9 @@ fn is_final(error: &Error) -> bool {
         || !(error.may_retry() || error.can_have_had_effect())
 }
 
-fn report(
-    caller: &Caller,
-    status: &NodeStatus,
-    has_formed: bool,
-    may_have_formed: bool,
-) -> exit::CommandResult {
+fn report(caller: &Caller, status: &NodeStatus, outcome: Outcome) -> exit::CommandResult {
     let cluster_id = status.cluster_id.to_string();
-    let (outcome, human) = match (has_formed, may_have_formed) {
-        (true, _) => ("formed", format!("Formed cluster {cluster_id}.")),
-        (false, true) => (
-            "unknown",
-            format!(
-                "Cluster {cluster_id} works. This command may have formed it, but a node's response was lost."
-            ),
-        ),
-        (false, false) => (
-            "exists",
-            format!("Cluster {cluster_id} has formed already. Nothing has changed."),
-        ),
-    };
+    let human = outcome.describe(&cluster_id);
     let json = FormedJson {
         outcome,
         cluster_id,

@@ -285,12 +285,12 @@ pub(super) fn describe_difference(
     id: u64,
     theirs: &BTreeMap<u64, String>,
 ) -> String {
-    let (own, rebuild) = (local.node_id(), local.rebuild_step());
+    let (own, rebuild) = (local.node_id(), local.rebuild_advice());
     if theirs.is_empty() {
         return format!(
             "node {id}: it has `join` or has seen a cluster, but node {own} has it among the initial members, \
-             {list}. If a cluster exists, mount the volumes of the nodes. If it is new or its disks are lost, {rebuild}. \
-             First read \"Lost disks\" in docs/repairing-a-cluster.md"
+             {list}. If a cluster exists, mount the volumes of the nodes. If it is new, give all nodes the same setting `join`. \
+             {rebuild}"
         );
     }
     format!(

@@ -136,8 +136,7 @@ fn check_peers(
 fn refuse_second_cluster(local: &LocalNode, id: u64, sign: &str) -> ChangeError {
     ChangeError::Refused(format!(
         "node {id} {sign}, and a second cluster would grant locks that are still in use. Check `peers`, and mount the \
-         volumes of the nodes. Only if a majority of the disks is lost, {}. First read \"Lost disks\" in \
-         docs/repairing-a-cluster.md",
-        local.rebuild_step()
+         volumes of the nodes. {}",
+        local.rebuild_advice()
     ))
 }

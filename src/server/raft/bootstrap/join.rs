@@ -7,33 +7,33 @@ use super::{
 };
 use crate::raft::identity::LocalNode;
 
-const FIRST_STEP: &str = "For a first installation, run `fencepost cluster form`";
+const FIRST_STEP: &str = "Only for a first installation, run `fencepost cluster form`";
 
-/// What a node waits for if all nodes in `peers` are blank.
+/// What a node waits for if all nodes in `peers` are blank. The volumes come first, because a new cluster would grant locks
+/// that are still in use.
 fn describe_all_blank(local: &LocalNode) -> String {
-    let (why, reminder) = match local.has_seen_cluster() {
+    // The cluster of a single node may have grown, and still run.
+    let (situation, other_machines) = match local.is_sole_founder() {
         true => (
-            "this node forms no cluster, because it has seen one".to_owned(),
-            " It is not enough to empty one node at a time: those that have seen a cluster tell the others.",
+            "`peers` names only this node",
+            "If the cluster has further members, list all members in `peers`, as its current bundle does",
         ),
         false => (
-            format!("this node forms no cluster by itself. {FIRST_STEP}"),
-            "",
+            "all nodes in `peers` are empty",
+            "If the cluster still runs on other machines, point the names at those again, and replace one at a time",
         ),
     };
-    let rebuild = local.rebuild_step();
-    // The cluster of a single node may have grown, and still run.
-    match local.is_sole_founder() {
+    match local.has_seen_cluster() {
         true => format!(
-            "an operator: `peers` names only this node, and {why}. If it had a cluster, its data directory is missing: mount \
-             the volume and restart the node. If the cluster has further members, list all members in `peers`, as its \
-             current bundle does. Only if a majority of the disks is lost, {rebuild}. First read \"Lost disks\" in \
-             docs/repairing-a-cluster.md"
+            "an operator: {situation}, and this node forms no cluster, because it has seen one. Mount the volumes with \
+             its data, and restart the nodes. {other_machines}. {}. It is not enough to empty one node at a time: \
+             those that have seen a cluster tell the others",
+            local.rebuild_advice()
         ),
         false => format!(
-            "an operator: all nodes in `peers` are empty, and {why}. If they had a cluster, mount the volumes and restart the \
-             nodes. If it still runs on other machines, point the names at those again, and replace one at a time. Only if \
-             its disks are lost, {rebuild}.{reminder} First read \"Lost disks\" in docs/repairing-a-cluster.md"
+            "an operator: {situation}, and this node forms no cluster by itself. If there was a cluster before, mount \
+             the volumes with its data, and restart the nodes. {other_machines}. {FIRST_STEP}. After a loss of the disks, \
+             see \"Lost disks\" in docs/repairing-a-cluster.md"
         ),
     }
 }
@@ -44,9 +44,8 @@ fn describe_wait(local: &LocalNode, replies: &PeerReplies) -> String {
         Some(_) => describe_missing(replies).unwrap_or_else(|| "a call from the leader".to_owned()),
         None => format!(
             "a running cluster to add it, with `fencepost cluster add-node`. If it is a member already, its data directory \
-             is missing: start it with that one, or see docs/repairing-a-cluster.md. Only if a majority of the disks is \
-             lost, {}",
-            local.rebuild_step()
+             is missing: start it with that one, or see docs/repairing-a-cluster.md. {}",
+            local.rebuild_advice()
         ),
     };
     let is_listed = local.listed_nodes().contains_key(&local.node_id());

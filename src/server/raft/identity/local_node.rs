@@ -108,9 +108,12 @@ impl LocalNode {
         recorded.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
     }
 
-    /// How an operator forms a new cluster, as the end of a sentence.
-    pub(in crate::raft) fn rebuild_step(&self) -> &'static str {
-        self.config.rebuild_step
+    /// The last resort of an operator whose nodes are blank, as two sentences.
+    pub(in crate::raft) fn rebuild_advice(&self) -> String {
+        format!(
+            "Only if a majority of the disks is lost, {}. First read \"Lost disks\" in docs/repairing-a-cluster.md",
+            self.config.rebuild_step
+        )
     }
 
     pub(in crate::raft) fn avoids_leading(&self) -> bool {
