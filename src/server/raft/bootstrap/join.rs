@@ -23,17 +23,16 @@ fn describe_all_blank(local: &LocalNode) -> String {
             "If the cluster still runs on other machines, point the names at those again, and replace one at a time",
         ),
     };
+    let rebuild = local.rebuild_advice();
     match local.has_seen_cluster() {
         true => format!(
             "an operator: {situation}, and this node forms no cluster, because it has seen one. Mount the volumes with \
-             its data, and restart the nodes. {other_machines}. {}. It is not enough to empty one node at a time: \
-             those that have seen a cluster tell the others",
-            local.rebuild_advice()
+             its data, and restart the nodes. {other_machines}. {rebuild}. It is not enough to empty one node at a time: \
+             those that have seen a cluster tell the others"
         ),
         false => format!(
             "an operator: {situation}, and this node forms no cluster by itself. If there was a cluster before, mount \
-             the volumes with its data, and restart the nodes. {other_machines}. {FIRST_STEP}. After a loss of the disks, \
-             see \"Lost disks\" in docs/repairing-a-cluster.md"
+             the volumes with its data, and restart the nodes. {other_machines}. {FIRST_STEP}. {rebuild}"
         ),
     }
 }
