@@ -110,8 +110,13 @@ pub struct Command {
     #[serde(skip_serializing_if = "is_absent")]
     pub leases: Option<Vec<Item>>,
     #[serde(skip_serializing_if = "is_absent")]
+    pub level: u32,
+    #[serde(skip_serializing_if = "is_absent")]
     pub once: Option<bool>,
     pub op: String,
+    /// In a revocation.
+    #[serde(skip_serializing_if = "is_absent")]
+    pub operator: String,
     /// The items of a withdrawal.
     #[serde(skip_serializing_if = "is_absent")]
     pub places: Option<Vec<Item>>,
@@ -188,9 +193,15 @@ pub struct Event {
     /// The first lease of a grant.
     #[serde(skip_serializing_if = "is_absent")]
     pub lease_ms: u64,
+    /// Who has revoked the grant.
+    #[serde(skip_serializing_if = "is_absent")]
+    pub operator: String,
     /// The position of a new waiter in the queue, from 1.
     #[serde(skip_serializing_if = "is_absent")]
     pub position: u32,
+    /// Why the grant was revoked.
+    #[serde(skip_serializing_if = "is_absent")]
+    pub reason: String,
     #[serde(skip_serializing_if = "is_absent")]
     pub renewals: Option<u64>,
     #[serde(skip_serializing_if = "is_absent")]

@@ -7,7 +7,7 @@ pub use crate::id::{ClusterId, ClusterIdError};
 use crate::limits::{
     REQUEST_ID_BYTES_MAX, TTL_MS_DEFAULT, TTL_MS_MAX, TTL_MS_MIN, UNCLAIMED_LEASE_MS,
 };
-use crate::resource::{Holder, ResourceName};
+use crate::resource::{CallerName, Holder, ResourceName, RevokeReason};
 use crate::token::Token;
 
 /// How long a lease lasts without a renewal: 100 ms to 24 h, in whole milliseconds.
@@ -167,6 +167,8 @@ pub struct Grant {
     pub ttl: Ttl,
     /// Whether the grant came from the queue. Its first renewal claims it.
     pub after_wait: bool,
+    /// Whether the holder still works, and may go on.
+    pub stage: GrantStage,
     /// The number of renewals so far.
     pub renewals: u64,
     /// When it was granted, in milliseconds since 1970 on the leader's wall clock. For display only.
@@ -176,6 +178,12 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// Returns whether a new request of `holder` replaces this grant. A holder cannot escape a revocation in this way.
+    #[must_use]
+    pub fn may_be_superseded_by(&self, holder: &Holder) -> bool {
+        self.holder == *holder && self.stage != GrantStage::RevocationPending
+    }
+
     /// Returns the length of the current lease: the TTL, or less while a grant from the queue is unclaimed.
     #[must_use]
     pub const fn lease(&self) -> Ttl {
@@ -185,6 +193,26 @@ impl Grant {
             self.ttl
         }
     }
+}
+
+/// The stage of a live grant. It leaves `Working` at most once, and then stays in its new stage until it ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum GrantStage {
+    /// The holder may work.
+    Working,
+    /// The holder has said that its work has ended. Only its minimum hold remains.
+    Finished,
+    /// The holder must stop, but may not know that yet. The grant ends when it is released, or with its lease.
+    RevocationPending,
+}
+
+/// Who has revoked a grant, and why. For display only.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Revocation {
+    /// The operator's reason, if given.
+    pub reason: Option<RevokeReason>,
+    /// The operator, if the cluster has access control.
+    pub operator: Option<CallerName>,
 }
 
 /// How a grant ended.

@@ -73,6 +73,8 @@ pub const LIVE_GRANTS_MAX: usize = 1_000_000;
 /// and on the lease clock. A waiter is charged the same, so that granting it never exceeds the limit.
 pub const GRANT_BYTES: u64 = 480;
 
+/// The memory charged for the reason and the operator of a pending revocation, in addition to their texts.
+pub const REVOCATION_BYTES: u64 = 128;
 /// The maximum memory charged for live grants and waiters, 512 MiB: all 1,000,000 grants with names of 56
 /// bytes, or 370,000 with the longest names.
 pub const GRANTS_BYTES_MAX: u64 = 512 * MIB;
@@ -244,7 +246,8 @@ const _: () = {
             <= COMMAND_BYTES_MAX
     );
     assert!(
-        (RESOURCE_NAME_CHARS_MAX + REASON_CHARS_MAX) * CHAR_BYTES_MAX + COMMAND_HEAD_BYTES_MAX
+        (RESOURCE_NAME_CHARS_MAX + REASON_CHARS_MAX + CALLER_CHARS_MAX) * CHAR_BYTES_MAX
+            + COMMAND_HEAD_BYTES_MAX
             <= COMMAND_BYTES_MAX
     );
     // The encoding stores the length of a name in 16 bits.

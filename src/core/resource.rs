@@ -15,7 +15,8 @@ use percent_encoding::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::limits::{
-    HOLDER_CHARS_MAX, ISSUER_NAME_CHARS_MAX, REASON_CHARS_MAX, RESOURCE_NAME_CHARS_MAX,
+    CALLER_CHARS_MAX, HOLDER_CHARS_MAX, ISSUER_NAME_CHARS_MAX, REASON_CHARS_MAX,
+    RESOURCE_NAME_CHARS_MAX,
 };
 
 /// Percent-encodes everything but the unreserved characters of RFC 3986, section 2.3.
@@ -235,6 +236,11 @@ name! {
 name! {
     /// Why an operator revoked a grant: 1 to 200 Unicode scalar values. For display only.
     RevokeReason, "reason", REASON_CHARS_MAX
+}
+
+name! {
+    /// The name of a caller in the access file: 1 to 24 Unicode scalar values.
+    CallerName, "caller", CALLER_CHARS_MAX
 }
 
 #[cfg(test)]

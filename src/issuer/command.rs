@@ -1,8 +1,10 @@
 //! Commands: the log entries that the state machine applies.
 
-use fencepost_core::grant::{AskedAt, LeftHow, RequestId, Ttl};
-use fencepost_core::resource::{Holder, ResourceName, RevokeReason};
+use fencepost_core::grant::{AskedAt, LeftHow, RequestId, Revocation, Ttl};
+use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::TokenValue;
+
+use crate::Level;
 
 /// A log entry.
 ///
@@ -20,8 +22,14 @@ pub enum Command {
     Release(Release),
     /// Ends grants whose leases have expired on the leader's lease clock.
     Expire(Expire),
-    /// Ends a grant on behalf of an operator. Outcome: [`RevokeOutcome`](super::RevokeOutcome).
+    /// Ends a grant at once, on behalf of an operator. Outcome: [`RevokeOutcome`](super::RevokeOutcome).
     Revoke(Revoke),
+    /// Revokes a grant, but lets its holder stop first. Outcome: [`RevokeOutcome`](super::RevokeOutcome).
+    BeginRevocation(Revoke),
+    /// Renews a lease whose work has ended. Outcome: [`RenewOutcome`](super::RenewOutcome).
+    Finish(Finish),
+    /// Enables the commands of a level. Outcome: the level of the state.
+    RaiseLevel(RaiseLevel),
     /// Raises all later tokens. Outcome: [`RaiseFloorOutcome`](super::RaiseFloorOutcome).
     RaiseFloor(RaiseFloor),
     /// Removes requests from queues; never ends a grant. Proposed for a caller that withdraws, or by the
@@ -46,11 +54,33 @@ impl Command {
             Self::Renew(renew) => Some(renew.stamped_at_ms),
             Self::Release(release) => Some(release.stamped_at_ms),
             Self::Expire(expire) => Some(expire.stamped_at_ms),
-            Self::Revoke(revoke) => Some(revoke.stamped_at_ms),
+            Self::Revoke(revoke) | Self::BeginRevocation(revoke) => Some(revoke.stamped_at_ms),
+            Self::Finish(finish) => Some(finish.stamped_at_ms),
+            Self::RaiseLevel(raise) => Some(raise.stamped_at_ms),
             Self::RaiseFloor(_) => None,
             Self::Withdraw(withdraw) => Some(withdraw.stamped_at_ms),
             Self::Promote(promote) => Some(promote.stamped_at_ms),
             Self::Admit(admit) => Some(admit.stamped_at_ms),
+        }
+    }
+
+    /// Returns the level that the state must have for this command. `RaiseLevel` needs none, but only nodes that support
+    /// its level can decode it.
+    #[must_use]
+    pub const fn level(&self) -> Level {
+        match self {
+            Self::BeginRevocation(_) | Self::Finish(_) => Level::GRANT_STAGES,
+            Self::Revoke(revoke) if revoke.revocation.operator.is_some() => Level::GRANT_STAGES,
+            Self::Acquire(_)
+            | Self::Renew(_)
+            | Self::Release(_)
+            | Self::Expire(_)
+            | Self::Revoke(_)
+            | Self::RaiseLevel(_)
+            | Self::RaiseFloor(_)
+            | Self::Withdraw(_)
+            | Self::Promote(_)
+            | Self::Admit(_) => Level::INITIAL,
         }
     }
 
@@ -63,6 +93,9 @@ impl Command {
             Self::Release(_) => "release",
             Self::Expire(_) => "expire",
             Self::Revoke(_) => "revoke",
+            Self::BeginRevocation(_) => "begin_revocation",
+            Self::Finish(_) => "finish",
+            Self::RaiseLevel(_) => "raise_level",
             Self::RaiseFloor(_) => "raise_floor",
             Self::Withdraw(_) => "withdraw",
             Self::Promote(_) => "promote",
@@ -112,6 +145,16 @@ pub struct Renewal {
     pub ttl: Option<Ttl>,
 }
 
+/// The last renewal of a grant, with which its holder says that its work has ended. It ends a grant whose revocation is
+/// pending, so unlike a [`Renew`] it can issue a token, and has an entry to itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Finish {
+    /// The grant, and the rest of its minimum hold.
+    pub renewal: Renewal,
+    /// The leader's wall clock, for display only.
+    pub stamped_at_ms: u64,
+}
+
 /// The release of a grant by its holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Release {
@@ -140,15 +183,24 @@ pub struct DueLease {
     pub renewals: u64,
 }
 
-/// The end of a grant on behalf of an operator.
+/// The revocation of a grant by an operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Revoke {
     /// The resource that the operator expects; a mismatch is refused.
     pub resource: ResourceName,
     /// The token of the grant, so that a retry never ends a newer one.
     pub token: TokenValue,
-    /// The operator's reason, for display only.
-    pub reason: Option<RevokeReason>,
+    /// Who revokes it, and why.
+    pub revocation: Revocation,
+    /// The leader's wall clock, for display only.
+    pub stamped_at_ms: u64,
+}
+
+/// Enables the commands of a level.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RaiseLevel {
+    /// The new level. A state that has it already, or a higher one, does not change.
+    pub level: Level,
     /// The leader's wall clock, for display only.
     pub stamped_at_ms: u64,
 }

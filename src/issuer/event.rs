@@ -1,7 +1,9 @@
 //! Events: the changes that an entry made, for the lease clock, watches and the audit log.
 
-use fencepost_core::grant::{EndedHow, LeftHow, Ttl};
-use fencepost_core::resource::{Holder, ResourceName, RevokeReason};
+use std::sync::Arc;
+
+use fencepost_core::grant::{EndedHow, LeftHow, Revocation, Ttl};
+use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::{Token, TokenValue};
 
 use crate::RequestKey;
@@ -51,8 +53,19 @@ pub enum Event {
         how: EndedHow,
         /// The number of renewals.
         renewals: u64,
-        /// The operator's reason for a revocation, if given.
-        reason: Option<RevokeReason>,
+        /// Who has revoked the grant and why, if either is known.
+        revocation: Option<Arc<Revocation>>,
+    },
+    /// An operator has revoked a grant, which stays live until its holder has stopped.
+    RevocationPending {
+        /// The resource of the grant.
+        resource: ResourceName,
+        /// The holder.
+        holder: Holder,
+        /// The token of the grant.
+        token: Token,
+        /// Who has revoked the grant and why, if either is known.
+        revocation: Option<Arc<Revocation>>,
     },
     /// A request joined the queue, at the end or at the position of an older request of the same holder.
     /// Later copies of the request have no event.
@@ -105,6 +118,7 @@ impl Event {
             Self::Granted { .. } => "granted",
             Self::Renewed { .. } => "renewed",
             Self::Ended { how, .. } => how.as_str(),
+            Self::RevocationPending { .. } => "revocation_pending",
             Self::Queued { .. } => "queued",
             Self::Left { .. } => "left",
             Self::FloorRaised { .. } => "floor_raised",
@@ -119,10 +133,22 @@ impl Event {
             Self::Granted { resource, .. }
             | Self::Renewed { resource, .. }
             | Self::Ended { resource, .. }
+            | Self::RevocationPending { resource, .. }
             | Self::Queued { resource, .. }
             | Self::Left { resource, .. }
             | Self::Admitted { resource, .. } => Some(resource),
             Self::FloorRaised { .. } => None,
+        }
+    }
+
+    /// Returns who has revoked the grant that the event is about and why, if either is known.
+    #[must_use]
+    pub fn revocation(&self) -> Option<&Revocation> {
+        match self {
+            Self::Ended { revocation, .. } | Self::RevocationPending { revocation, .. } => {
+                revocation.as_deref()
+            }
+            _ => None,
         }
     }
 
@@ -133,6 +159,7 @@ impl Event {
             Self::Granted { holder, .. }
             | Self::Renewed { holder, .. }
             | Self::Ended { holder, .. }
+            | Self::RevocationPending { holder, .. }
             | Self::Queued { holder, .. }
             | Self::Left { holder, .. } => Some(holder),
             Self::FloorRaised { .. } | Self::Admitted { .. } => None,

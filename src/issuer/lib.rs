@@ -22,6 +22,11 @@
 //! head of its queue. One entry issues at most one token. An entry that ends several grants therefore only ends them, and
 //! the leader proposes a `Promote` for each queue.
 //!
+//! **A revocation** is pending until the holder has released its grant, or its lease has ended. Meanwhile the grant keeps
+//! its resource, and nothing extends or supersedes it.
+//!
+//! **The level** says which commands the log may have, so that nodes of two versions can share a log ([`Level`]).
+//!
 //! **The guard register** is also part of the state: the high-water marks of resources that have no store for them. It
 //! never forgets a mark, because that would admit old tokens.
 
@@ -33,6 +38,7 @@ mod event;
 mod grants;
 mod holders;
 mod lease_clock;
+mod level;
 mod log_id;
 mod machine;
 mod marks;
@@ -40,20 +46,22 @@ mod outcome;
 mod queues;
 mod replica;
 mod requests;
+mod revocations;
 
 pub use codec::{
     CommandTooLong, DecodeError, Snapshot, SnapshotError, decode_command, encode_command,
     encode_outcome,
 };
 pub use command::{
-    Acquire, Admit, Command, DueLease, Expire, Promote, RaiseFloor, Release, Renew, Renewal,
-    RequestKey, Revoke, Withdraw, Withdrawal,
+    Acquire, Admit, Command, DueLease, Expire, Finish, Promote, RaiseFloor, RaiseLevel, Release,
+    Renew, Renewal, RequestKey, Revoke, Withdraw, Withdrawal,
 };
 pub use commit_times::CommitTimes;
 pub use event::Event;
 pub use grants::GrantsCopy;
 pub use holders::CallerCounts;
 pub use lease_clock::LeaseClock;
+pub use level::Level;
 pub use log_id::{InvariantViolation, LogId};
 pub use machine::{
     AdmitCheck, AppliedEntry, Bounds, InstanceId, Machine, NodeId, Page, RequestStatus, StateDigest,

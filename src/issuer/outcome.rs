@@ -4,7 +4,7 @@ use fencepost_core::grant::{EndedHow, LeftHow, Ttl};
 use fencepost_core::resource::Holder;
 use fencepost_core::token::{Token, TokenValue};
 
-use crate::RequestKey;
+use crate::{Level, RequestKey};
 
 /// The result of a command, in the variant of the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,8 +20,17 @@ pub enum Outcome {
         /// How many of the leases this entry ended.
         ended: u32,
     },
-    /// See [`Revoke`](super::Revoke).
+    /// See [`Revoke`](super::Revoke). It is also the outcome of `BeginRevocation`.
     Revoke(RevokeOutcome),
+    /// See [`Finish`](super::Finish).
+    Finish(RenewOutcome),
+    /// See [`RaiseLevel`](super::RaiseLevel).
+    RaiseLevel {
+        /// The level of the state.
+        level: Level,
+    },
+    /// The command needs a higher level than the state has. Nothing changed. A correct leader proposes no such command.
+    LevelTooLow,
     /// See [`RaiseFloor`](super::RaiseFloor).
     RaiseFloor(RaiseFloorOutcome),
     /// See [`Withdraw`](super::Withdraw): one for each request, in the same order.
@@ -44,9 +53,13 @@ impl Outcome {
             Self::Release(ReleaseOutcome::Unknown) => "unknown",
             Self::Expire { .. } => "expire",
             Self::Revoke(RevokeOutcome::Revoked) => "revoked",
+            Self::Revoke(RevokeOutcome::Pending) => "pending",
             Self::Revoke(RevokeOutcome::Ended { .. }) => "ended",
             Self::Revoke(RevokeOutcome::OtherResource) => "other_resource",
             Self::Revoke(RevokeOutcome::Unknown) => "unknown",
+            Self::Finish(outcome) => outcome.name(),
+            Self::RaiseLevel { .. } => "raised",
+            Self::LevelTooLow => "level_too_low",
             Self::RaiseFloor(RaiseFloorOutcome::Raised { .. }) => "raised",
             Self::RaiseFloor(RaiseFloorOutcome::BeyondClock { .. }) => "beyond_clock",
             Self::Withdraw(_) => "withdraw",
@@ -195,7 +208,7 @@ pub enum RenewOutcome {
         /// The number of renewals, including this one.
         renewals: u64,
     },
-    /// The grant has ended: the caller is no longer the holder.
+    /// The grant has ended, or its revocation is pending: the holder must stop.
     Ended {
         /// How it ended.
         how: EndedHow,
@@ -221,7 +234,7 @@ impl RenewOutcome {
 pub enum ReleaseOutcome {
     /// The grant was released, by this entry or an earlier copy. A retry must not look like a lost lease.
     Released,
-    /// The grant had already ended in another way.
+    /// The grant had already ended in another way, or this release has completed its revocation.
     Ended {
         /// How it ended; never `Released`.
         how: EndedHow,
@@ -233,8 +246,10 @@ pub enum ReleaseOutcome {
 /// The result of a revocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RevokeOutcome {
-    /// The grant was revoked, by this entry or an earlier copy.
+    /// The grant has ended as revoked, by this entry or an earlier one.
     Revoked,
+    /// The revocation is pending, because of this entry or an earlier one.
+    Pending,
     /// The grant had already ended in another way.
     Ended {
         /// How it ended; never `Revoked`.

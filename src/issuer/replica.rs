@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::time::{Duration, Instant};
 
-use fencepost_core::grant::Grant;
+use fencepost_core::grant::{Grant, Revocation};
 use fencepost_core::resource::ResourceName;
 use fencepost_core::token::TokenValue;
 
@@ -34,6 +34,8 @@ pub struct LiveGrant<'a> {
     /// The time until the lease expires on this node's clock; zero if it is overdue. An estimate for display
     /// and for waiting.
     pub remaining: Duration,
+    /// See [`Machine::revocation`].
+    pub revocation: Option<&'a Revocation>,
 }
 
 impl Replica {
@@ -98,7 +100,9 @@ impl Replica {
                     request, wait_ms, ..
                 } => self.clock.set_wait(*request, *wait_ms, now),
                 Event::Left { request, .. } => self.clock.clear_wait(request),
-                Event::FloorRaised { .. } | Event::Admitted { .. } => {}
+                Event::RevocationPending { .. }
+                | Event::FloorRaised { .. }
+                | Event::Admitted { .. } => {}
             }
         }
         Ok(applied)
@@ -194,11 +198,16 @@ impl Replica {
 
     /// Adds the rest of the lease to a grant of this replica.
     #[must_use]
-    pub fn with_remaining<'a>(&self, grant: &'a Grant, now: Instant) -> LiveGrant<'a> {
+    pub fn with_remaining<'a>(&'a self, grant: &'a Grant, now: Instant) -> LiveGrant<'a> {
         let remaining = self
             .clock
             .remaining(grant.token.value(), now)
             .unwrap_or_default();
-        LiveGrant { grant, remaining }
+        let revocation = self.machine.revocation(grant.token.value());
+        LiveGrant {
+            grant,
+            remaining,
+            revocation,
+        }
     }
 }

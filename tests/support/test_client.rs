@@ -253,6 +253,7 @@ impl TestClient {
             u64::try_from(ttl.as_millis()).unwrap()
         };
         let item = RenewItem {
+            finished: false,
             resource,
             holder,
             token,

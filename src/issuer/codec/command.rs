@@ -1,13 +1,13 @@
 //! Encoding of commands, as stored in the log and sent between nodes.
 
-use fencepost_core::grant::{AskedAt, ClusterId};
+use fencepost_core::grant::{AskedAt, ClusterId, Revocation};
 use fencepost_core::limits::{
     EXPIRIES_PER_COMMAND_MAX, EXPIRY_BYTES, RENEWAL_BYTES_MIN, WITHDRAWAL_BYTES_MIN,
 };
 
 use crate::{
-    Acquire, Admit, Command, DueLease, Expire, Promote, RaiseFloor, Release, Renew, Renewal,
-    RequestKey, Revoke, Withdraw, Withdrawal,
+    Acquire, Admit, Command, DueLease, Expire, Finish, Promote, RaiseFloor, RaiseLevel, Release,
+    Renew, Renewal, RequestKey, Revoke, Withdraw, Withdrawal,
 };
 
 use super::bytes::{Put, Reader};
@@ -23,12 +23,20 @@ pub(super) fn put(bytes: &mut Vec<u8>, command: &Command) {
             bytes.put_u64(release.token.get());
         }
         Command::Expire(expire) => put_expire(bytes, expire),
-        Command::Revoke(revoke) => {
-            bytes.put_u8(tag::REVOKE);
-            bytes.put_u64(revoke.stamped_at_ms);
-            bytes.put_text(revoke.resource.as_str());
-            bytes.put_u64(revoke.token.get());
-            fields::put_reason(bytes, revoke.reason.as_ref());
+        Command::Revoke(revoke) => match revoke.revocation.operator {
+            Some(_) => put_revoke(bytes, tag::REVOKE_WITH_OPERATOR, revoke),
+            None => put_revoke(bytes, tag::REVOKE, revoke),
+        },
+        Command::BeginRevocation(revoke) => put_revoke(bytes, tag::BEGIN_REVOCATION, revoke),
+        Command::Finish(finish) => {
+            bytes.put_u8(tag::FINISH);
+            bytes.put_u64(finish.stamped_at_ms);
+            put_renewal(bytes, finish.renewal);
+        }
+        Command::RaiseLevel(raise) => {
+            bytes.put_u8(tag::RAISE_LEVEL);
+            bytes.put_u64(raise.stamped_at_ms);
+            fields::put_level(bytes, raise.level);
         }
         Command::RaiseFloor(raise) => {
             bytes.put_u8(tag::RAISE_FLOOR);
@@ -64,7 +72,18 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<Command, DecodeError> {
             }))
         }
         tag::EXPIRE => read_expire(reader).map(Command::Expire),
-        tag::REVOKE => read_revoke(reader).map(Command::Revoke),
+        tag @ (tag::REVOKE | tag::REVOKE_WITH_OPERATOR) => {
+            read_revoke(reader, tag).map(Command::Revoke)
+        }
+        tag @ tag::BEGIN_REVOCATION => read_revoke(reader, tag).map(Command::BeginRevocation),
+        tag::FINISH => Ok(Command::Finish(Finish {
+            stamped_at_ms: reader.u64()?,
+            renewal: read_renewal(reader)?,
+        })),
+        tag::RAISE_LEVEL => Ok(Command::RaiseLevel(RaiseLevel {
+            stamped_at_ms: reader.u64()?,
+            level: fields::level(reader)?,
+        })),
         tag::RAISE_FLOOR => {
             let stamped_at_us = reader.u64()?;
             let above = reader.u64()?;
@@ -146,9 +165,20 @@ fn put_renew(bytes: &mut Vec<u8>, renew: &Renew) {
     bytes.put_u64(renew.stamped_at_ms);
     bytes.put_varint(renew.renewals.len() as u64);
     for renewal in &renew.renewals {
-        bytes.put_u64(renewal.token.get());
-        fields::put_optional_ttl(bytes, renewal.ttl);
+        put_renewal(bytes, *renewal);
     }
+}
+
+fn put_renewal(bytes: &mut Vec<u8>, renewal: Renewal) {
+    bytes.put_u64(renewal.token.get());
+    fields::put_optional_ttl(bytes, renewal.ttl);
+}
+
+fn read_renewal(reader: &mut Reader<'_>) -> Result<Renewal, DecodeError> {
+    Ok(Renewal {
+        token: fields::token_value(reader)?,
+        ttl: fields::optional_ttl(reader)?,
+    })
 }
 
 fn read_renew(reader: &mut Reader<'_>) -> Result<Renew, DecodeError> {
@@ -156,9 +186,7 @@ fn read_renew(reader: &mut Reader<'_>) -> Result<Renew, DecodeError> {
     let count = reader.count(RENEWAL_BYTES_MIN)?;
     let mut renewals = Vec::with_capacity(count);
     for _ in 0..count {
-        let token = fields::token_value(reader)?;
-        let ttl = fields::optional_ttl(reader)?;
-        renewals.push(Renewal { token, ttl });
+        renewals.push(read_renewal(reader)?);
     }
     Ok(Renew {
         renewals,
@@ -194,15 +222,36 @@ fn read_expire(reader: &mut Reader<'_>) -> Result<Expire, DecodeError> {
     })
 }
 
-fn read_revoke(reader: &mut Reader<'_>) -> Result<Revoke, DecodeError> {
+fn put_revoke(bytes: &mut Vec<u8>, tag: u8, revoke: &Revoke) {
+    bytes.put_u8(tag);
+    bytes.put_u64(revoke.stamped_at_ms);
+    bytes.put_text(revoke.resource.as_str());
+    bytes.put_u64(revoke.token.get());
+    match tag {
+        tag::REVOKE => fields::put_reason(bytes, revoke.revocation.reason.as_ref()),
+        _ => fields::put_revocation(bytes, Some(&revoke.revocation)),
+    }
+}
+
+fn read_revoke(reader: &mut Reader<'_>, tag: u8) -> Result<Revoke, DecodeError> {
     let stamped_at_ms = reader.u64()?;
     let resource = fields::resource(reader)?;
     let token = fields::token_value(reader)?;
-    let reason = fields::reason(reader)?;
+    let revocation = match tag {
+        tag::REVOKE => Revocation {
+            reason: fields::reason(reader)?,
+            operator: None,
+        },
+        _ => fields::revocation(reader)?,
+    };
+    // Each command has one encoding.
+    if tag == tag::REVOKE_WITH_OPERATOR && revocation.operator.is_none() {
+        return Err(DecodeError::Field { field: "operator" });
+    }
     Ok(Revoke {
         resource,
         token,
-        reason,
+        revocation,
         stamped_at_ms,
     })
 }

@@ -13,6 +13,9 @@ const GRANTED_AFTER_WAIT: u8 = 5;
 const QUEUED: u8 = 6;
 const LEFT: u8 = 7;
 const ADMITTED: u8 = 8;
+/// Follows the `ENDED` of a grant whose revocation has an operator.
+const OPERATOR: u8 = 9;
+const REVOCATION_PENDING: u8 = 10;
 
 pub(super) fn put(bytes: &mut Vec<u8>, event: &Event) {
     match event {
@@ -37,7 +40,7 @@ pub(super) fn put(bytes: &mut Vec<u8>, event: &Event) {
             token,
             how,
             renewals,
-            reason,
+            revocation,
         } => {
             bytes.put_u8(ENDED);
             bytes.put_text(resource.as_str());
@@ -45,7 +48,18 @@ pub(super) fn put(bytes: &mut Vec<u8>, event: &Event) {
             fields::put_token(bytes, token);
             fields::put_ended_how(bytes, *how);
             bytes.put_varint(*renewals);
-            fields::put_reason(bytes, reason.as_ref());
+            fields::put_reason(bytes, revocation.as_ref().and_then(|it| it.reason.as_ref()));
+            if let Some(operator) = revocation.as_ref().and_then(|it| it.operator.as_ref()) {
+                bytes.put_u8(OPERATOR);
+                bytes.put_text(operator.as_str());
+            }
+        }
+        Event::RevocationPending {
+            token, revocation, ..
+        } => {
+            bytes.put_u8(REVOCATION_PENDING);
+            fields::put_token(bytes, token);
+            fields::put_revocation(bytes, revocation.as_deref());
         }
         Event::Queued { .. } => put_queued(bytes, event),
         Event::Left {

@@ -1,11 +1,12 @@
 //! Encoding of the core types in commands, outcomes and snapshots.
 
-use fencepost_core::grant::{EndedHow, LeftHow, Ttl};
-use fencepost_core::resource::{Holder, ResourceName, RevokeReason};
+use fencepost_core::grant::{EndedHow, GrantStage, LeftHow, Revocation, Ttl};
+use fencepost_core::resource::{CallerName, Holder, ResourceName, RevokeReason};
 use fencepost_core::token::{Token, TokenValue};
 
 use super::DecodeError;
 use super::bytes::{Put, Reader};
+use crate::Level;
 
 pub(super) fn put_token(bytes: &mut Vec<u8>, token: &Token) {
     bytes.put_u64(token.value().get());
@@ -69,6 +70,58 @@ pub(super) fn reason(reader: &mut Reader<'_>) -> Result<Option<RevokeReason>, De
         text => RevokeReason::new(text)
             .map(Some)
             .map_err(|_| DecodeError::Field { field }),
+    }
+}
+
+/// `None` has the same bytes as a revocation without a reason and an operator.
+pub(super) fn put_revocation(bytes: &mut Vec<u8>, revocation: Option<&Revocation>) {
+    put_reason(bytes, revocation.and_then(|it| it.reason.as_ref()));
+    let operator = revocation.and_then(|it| it.operator.as_ref());
+    bytes.put_text(operator.map_or("", CallerName::as_str));
+}
+
+pub(super) fn revocation(reader: &mut Reader<'_>) -> Result<Revocation, DecodeError> {
+    let (reason, field) = (reason(reader)?, "operator");
+    let operator = match reader.text(field)? {
+        "" => None,
+        text => Some(CallerName::new(text).map_err(|_| DecodeError::Field { field })?),
+    };
+    Ok(Revocation { reason, operator })
+}
+
+pub(super) fn put_level(bytes: &mut Vec<u8>, level: Level) {
+    bytes.put_varint(u64::from(level.get()));
+}
+
+/// Nothing stores the initial level, which is the absence of a number.
+pub(super) fn level(reader: &mut Reader<'_>) -> Result<Level, DecodeError> {
+    match Level::new(reader.varint_u32("level")?) {
+        Level::INITIAL => Err(DecodeError::Field { field: "level" }),
+        level if level > Level::NEWEST => Err(DecodeError::Tag {
+            what: "level",
+            found: u8::try_from(level.get()).unwrap_or(u8::MAX),
+        }),
+        level => Ok(level),
+    }
+}
+
+pub(super) fn put_stage(bytes: &mut Vec<u8>, stage: GrantStage) {
+    bytes.put_u8(match stage {
+        GrantStage::Working => 1,
+        GrantStage::Finished => 2,
+        GrantStage::RevocationPending => 3,
+    });
+}
+
+pub(super) fn stage(reader: &mut Reader<'_>) -> Result<GrantStage, DecodeError> {
+    match reader.u8()? {
+        1 => Ok(GrantStage::Working),
+        2 => Ok(GrantStage::Finished),
+        3 => Ok(GrantStage::RevocationPending),
+        found => Err(DecodeError::Tag {
+            what: "stage",
+            found,
+        }),
     }
 }
 

@@ -34,6 +34,10 @@ mod tag {
     pub(super) const PROMOTE: u8 = 8;
     pub(super) const ADMIT: u8 = 9;
     pub(super) const MEMBERS: u8 = 10;
+    pub(super) const RAISE_LEVEL: u8 = 11;
+    pub(super) const REVOKE_WITH_OPERATOR: u8 = 12;
+    pub(super) const BEGIN_REVOCATION: u8 = 13;
+    pub(super) const FINISH: u8 = 14;
 }
 
 /// Why bytes cannot be decoded.

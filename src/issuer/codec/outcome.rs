@@ -34,6 +34,8 @@ mod outcome_tag {
     pub(super) const AHEAD: u8 = 23;
     pub(super) const TOO_MANY_MARKS: u8 = 24;
     pub(super) const TOO_MANY_BYTES: u8 = 25;
+    pub(super) const PENDING: u8 = 26;
+    pub(super) const LEVEL_TOO_LOW: u8 = 27;
 }
 
 /// Bits of the flags byte of an acquire outcome. Later additions use new bits, so that older outcomes keep
@@ -75,6 +77,15 @@ pub(super) fn put(bytes: &mut Vec<u8>, outcome: &Outcome) {
             bytes.put_u8(tag::REVOKE);
             put_revoke(bytes, *revoke);
         }
+        Outcome::Finish(renewal) => {
+            bytes.put_u8(tag::FINISH);
+            put_renew(bytes, *renewal);
+        }
+        Outcome::RaiseLevel { level } => {
+            bytes.put(&[tag::RAISE_LEVEL, outcome_tag::RAISED]);
+            fields::put_level(bytes, *level);
+        }
+        Outcome::LevelTooLow => bytes.put(&[tag::RAISE_LEVEL, outcome_tag::LEVEL_TOO_LOW]),
         Outcome::RaiseFloor(raise) => {
             bytes.put_u8(tag::RAISE_FLOOR);
             let (number, value) = match raise {
@@ -216,6 +227,7 @@ fn put_release(bytes: &mut Vec<u8>, outcome: ReleaseOutcome) {
 fn put_revoke(bytes: &mut Vec<u8>, outcome: RevokeOutcome) {
     match outcome {
         RevokeOutcome::Revoked => bytes.put_u8(outcome_tag::REVOKED),
+        RevokeOutcome::Pending => bytes.put_u8(outcome_tag::PENDING),
         RevokeOutcome::Ended { how } => {
             bytes.put_u8(outcome_tag::ENDED);
             fields::put_ended_how(bytes, how);

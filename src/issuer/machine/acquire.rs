@@ -1,6 +1,6 @@
 //! Acquire: grants a resource, queues the request, refuses it, or repeats the outcome of a known request id.
 
-use fencepost_core::grant::{EndedHow, Grant, LeftHow};
+use fencepost_core::grant::{EndedHow, Grant, GrantStage, LeftHow};
 use fencepost_core::resource::ResourceName;
 use fencepost_core::token::{Token, TokenValue};
 
@@ -42,7 +42,7 @@ impl Machine {
     ) -> Result<AcquireOutcome, InvariantViolation> {
         let resource = &acquire.resource;
         if let Some(live) = self.grants.get_by_resource(resource) {
-            if live.grant.holder != acquire.holder {
+            if !live.grant.may_be_superseded_by(&acquire.holder) {
                 let refused = self.queue_or_refuse(at, acquire, events)?;
                 return Ok(self.queued_or_refused(acquire, refused));
             }
@@ -167,6 +167,7 @@ impl Machine {
             token,
             ttl: acquire.ttl,
             after_wait: false,
+            stage: GrantStage::Working,
             renewals: 0,
             granted_at_ms: acquire.stamped_at_ms,
             expires_at_ms: acquire.stamped_at_ms.saturating_add(acquire.ttl.as_ms()),

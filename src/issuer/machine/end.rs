@@ -6,15 +6,14 @@
 //! All commands name the token. A late or repeated command, or one from a deposed leader, can therefore only
 //! end the grant that it was meant for.
 
-use fencepost_core::grant::EndedHow;
-use fencepost_core::resource::{ResourceName, RevokeReason};
+use std::sync::Arc;
+
+use fencepost_core::grant::{EndedHow, GrantStage, Revocation};
+use fencepost_core::resource::ResourceName;
 use fencepost_core::token::TokenValue;
 
 use crate::requests::FinalOutcome;
-use crate::{
-    Event, Expire, InvariantViolation, LogId, Outcome, Release, ReleaseOutcome, Revoke,
-    RevokeOutcome,
-};
+use crate::{Event, Expire, InvariantViolation, LogId, Outcome, Release, ReleaseOutcome};
 
 use super::Machine;
 
@@ -25,10 +24,16 @@ impl Machine {
         release: Release,
         events: &mut Vec<Event>,
     ) -> Result<ReleaseOutcome, InvariantViolation> {
-        if self.grants.get(release.token).is_some() {
+        if let Some(live) = self.grants.get(release.token) {
+            let outcome = match live.grant.stage {
+                GrantStage::RevocationPending => ReleaseOutcome::Ended {
+                    how: EndedHow::Revoked,
+                },
+                GrantStage::Working | GrantStage::Finished => ReleaseOutcome::Released,
+            };
             let resource = self.end_grant(at, release.token, EndedHow::Released, None, events)?;
             self.grant_to_head(at, &resource, release.stamped_at_ms, events)?;
-            return Ok(ReleaseOutcome::Released);
+            return Ok(outcome);
         }
         Ok(match self.requests.how_ended(release.token) {
             Some(EndedHow::Released) => ReleaseOutcome::Released,
@@ -60,35 +65,16 @@ impl Machine {
         Ok(Outcome::Expire { ended })
     }
 
-    pub(super) fn revoke(
-        &mut self,
-        at: LogId,
-        revoke: &Revoke,
-        events: &mut Vec<Event>,
-    ) -> Result<RevokeOutcome, InvariantViolation> {
-        if let Some(live) = self.grants.get(revoke.token) {
-            if live.grant.resource != revoke.resource {
-                return Ok(RevokeOutcome::OtherResource);
-            }
-            let reason = revoke.reason.clone();
-            let resource = self.end_grant(at, revoke.token, EndedHow::Revoked, reason, events)?;
-            self.grant_to_head(at, &resource, revoke.stamped_at_ms, events)?;
-            return Ok(RevokeOutcome::Revoked);
-        }
-        Ok(match self.requests.how_ended(revoke.token) {
-            Some(EndedHow::Revoked) => RevokeOutcome::Revoked,
-            Some(how) => RevokeOutcome::Ended { how },
-            None => RevokeOutcome::Unknown,
-        })
-    }
-
     /// Ends a live grant and settles its request id. Returns the resource, which is free now.
+    ///
+    /// A grant with a pending revocation ends as revoked, whatever ends it. It keeps the reason and the operator of that
+    /// revocation, if it has them.
     pub(super) fn end_grant(
         &mut self,
         at: LogId,
         token: TokenValue,
         how: EndedHow,
-        reason: Option<RevokeReason>,
+        revocation: Option<Arc<Revocation>>,
         events: &mut Vec<Event>,
     ) -> Result<ResourceName, InvariantViolation> {
         let what = "the grant to end is missing";
@@ -97,6 +83,13 @@ impl Machine {
             .remove(token)
             .ok_or(InvariantViolation::Inconsistent { at, what })?;
         let grant = live.grant;
+        let (how, revocation) = match grant.stage {
+            GrantStage::RevocationPending => (
+                EndedHow::Revoked,
+                self.revocations.remove(token).or(revocation),
+            ),
+            GrantStage::Working | GrantStage::Finished => (how, revocation),
+        };
         let token = grant.token;
         self.settle(at, live.request, FinalOutcome::Ended { token, how })?;
         self.holders.remove_grant(&grant.holder);
@@ -107,7 +100,7 @@ impl Machine {
             token,
             how,
             renewals: grant.renewals,
-            reason,
+            revocation,
         });
         Ok(grant.resource)
     }

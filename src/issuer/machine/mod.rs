@@ -8,6 +8,7 @@ mod members;
 mod queue;
 mod read;
 mod renew;
+mod revoke;
 mod withdraw;
 
 use std::collections::BTreeMap;
@@ -26,7 +27,8 @@ use crate::holders::HolderUsage;
 use crate::marks::Marks;
 use crate::queues::Queues;
 use crate::requests::Requests;
-use crate::{Command, Event, InvariantViolation, LogId, Outcome, codec};
+use crate::revocations::Revocations;
+use crate::{Command, Event, InvariantViolation, Level, LogId, Outcome, codec};
 
 pub use admit::AdmitCheck;
 pub use members::{InstanceId, NodeId};
@@ -38,6 +40,7 @@ pub struct Machine {
     pub(super) issuer: IssuerName,
     pub(super) cluster: ClusterId,
     pub(super) bounds: Bounds,
+    pub(super) level: Level,
     /// The last applied entry, of any kind.
     pub(super) applied: LogId,
     /// The value of the last issued token; 0 if none.
@@ -47,6 +50,7 @@ pub struct Machine {
     pub(super) raised_above: u64,
     pub(super) chain: [u8; 32],
     pub(super) grants: Grants,
+    pub(super) revocations: Revocations,
     pub(super) queues: Queues,
     pub(super) holders: HolderUsage,
     pub(super) requests: Requests,
@@ -124,12 +128,14 @@ impl Machine {
             issuer,
             cluster,
             bounds,
+            level: Level::INITIAL,
             applied: LogId::default(),
             last_token: 0,
             floor: 0,
             raised_above: 0,
             chain: *hasher.finalize().as_bytes(),
             grants: Grants::default(),
+            revocations: Revocations::default(),
             queues: Queues::default(),
             holders: HolderUsage::default(),
             requests: Requests::new(bounds.settled_ids_max),
@@ -151,6 +157,7 @@ impl Machine {
         self.check_next(at)?;
         let mut events = Vec::new();
         let outcome = match command {
+            _ if command.level() > self.level => Outcome::LevelTooLow,
             Command::Acquire(acquire) => {
                 Outcome::Acquire(self.acquire(at, acquire, &mut events)?)
             }
@@ -160,6 +167,14 @@ impl Machine {
             }
             Command::Expire(expire) => self.expire(at, expire, &mut events)?,
             Command::Revoke(revoke) => Outcome::Revoke(self.revoke(at, revoke, &mut events)?),
+            Command::BeginRevocation(revoke) => {
+                Outcome::Revoke(self.begin_revocation(at, revoke, &mut events)?)
+            }
+            Command::Finish(finish) => Outcome::Finish(self.finish(at, *finish, &mut events)?),
+            Command::RaiseLevel(raise) => {
+                self.level = self.level.max(raise.level);
+                Outcome::RaiseLevel { level: self.level }
+            }
             Command::RaiseFloor(raise) => {
                 Outcome::RaiseFloor(self.raise_floor(at, *raise, &mut events))
             }

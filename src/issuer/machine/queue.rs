@@ -3,7 +3,7 @@
 //! A waiter counts towards its holder's limits, and a free resource with a queue counts towards the
 //! cluster's. Granting to a waiter therefore never exceeds a limit and cannot fail.
 
-use fencepost_core::grant::{Grant, LeftHow};
+use fencepost_core::grant::{Grant, GrantStage, LeftHow};
 use fencepost_core::resource::ResourceName;
 
 use crate::queues::QueuedWaiter;
@@ -169,6 +169,7 @@ impl Machine {
             token,
             ttl,
             after_wait: true,
+            stage: GrantStage::Working,
             renewals: 0,
             granted_at_ms: stamped_at_ms,
             expires_at_ms: stamped_at_ms.saturating_add(ttl.unclaimed_lease().as_ms()),

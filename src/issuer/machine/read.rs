@@ -1,12 +1,12 @@
 //! Read access to the state.
 
-use fencepost_core::grant::{ClusterId, EndedHow, Grant, LeftHow, Ttl};
+use fencepost_core::grant::{ClusterId, EndedHow, Grant, GrantStage, LeftHow, Revocation, Ttl};
 use fencepost_core::limits::LIST_PAGE_MAX;
 use fencepost_core::resource::{Holder, IssuerName, ResourceName};
 use fencepost_core::token::{Token, TokenValue};
 
 use crate::requests::FinalOutcome;
-use crate::{CallerCounts, GrantsCopy, LogId, RequestKey, Waiter};
+use crate::{CallerCounts, GrantsCopy, Level, LogId, RequestKey, Waiter};
 
 use super::{Bounds, Machine};
 
@@ -79,6 +79,12 @@ impl Machine {
     #[must_use]
     pub fn bounds(&self) -> Bounds {
         self.bounds
+    }
+
+    /// Returns the level, which says what commands the log may have.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        self.level
     }
 
     /// Returns the last applied entry.
@@ -163,7 +169,7 @@ impl Machine {
     /// Returns the memory charged for live grants and waiters, limited by [`Bounds::grants_bytes_max`].
     #[must_use]
     pub fn grants_bytes(&self) -> u64 {
-        self.grants.bytes() + self.queues.bytes()
+        self.grants.bytes() + self.revocations.bytes() + self.queues.bytes()
     }
 
     /// Returns the number of known request ids, tombstones included.
@@ -304,6 +310,23 @@ impl Machine {
     #[must_use]
     pub fn how_ended(&self, token: TokenValue) -> Option<EndedHow> {
         self.requests.how_ended(token)
+    }
+
+    /// Like [`Self::how_ended`], as the holder must see it: a grant whose revocation is pending counts as revoked.
+    #[must_use]
+    pub fn how_lost(&self, token: TokenValue) -> Option<EndedHow> {
+        match self.grant(token) {
+            Some(grant) => {
+                (grant.stage == GrantStage::RevocationPending).then_some(EndedHow::Revoked)
+            }
+            None => self.how_ended(token),
+        }
+    }
+
+    /// Returns the reason and the operator of a grant's pending revocation, if either is known.
+    #[must_use]
+    pub fn revocation(&self, token: TokenValue) -> Option<&Revocation> {
+        self.revocations.get(token)
     }
 
     /// Returns all live grants, oldest first.

@@ -1,7 +1,9 @@
 //! Renew: restarts leases and keeps their tokens.
 
+use fencepost_core::grant::{EndedHow, GrantStage};
+
 use super::Machine;
-use crate::{Event, LogId, Renew, RenewOutcome, Renewal};
+use crate::{Event, Finish, InvariantViolation, LogId, Renew, RenewOutcome, Renewal};
 
 impl Machine {
     pub(super) fn renew(
@@ -14,6 +16,29 @@ impl Machine {
         let each = renew.renewals.iter();
         each.map(|renewal| self.renew_one(at, *renewal, renew.stamped_at_ms, events))
             .collect()
+    }
+
+    pub(super) fn finish(
+        &mut self,
+        at: LogId,
+        Finish {
+            renewal,
+            stamped_at_ms,
+        }: Finish,
+        events: &mut Vec<Event>,
+    ) -> Result<RenewOutcome, InvariantViolation> {
+        let outcome = self.renew_one(at, renewal, stamped_at_ms, events);
+        match self.grants.get_mut(renewal.token) {
+            // The holder has stopped, and a revocation also ends its minimum hold.
+            Some(live) if live.grant.stage == GrantStage::RevocationPending => {
+                let resource =
+                    self.end_grant(at, renewal.token, EndedHow::Revoked, None, events)?;
+                self.grant_to_head(at, &resource, stamped_at_ms, events)?;
+            }
+            Some(live) => live.grant.stage = GrantStage::Finished,
+            None => {}
+        }
+        Ok(outcome)
     }
 
     fn renew_one(
@@ -29,6 +54,11 @@ impl Machine {
                 None => RenewOutcome::Unknown,
             };
         };
+        if live.grant.stage == GrantStage::RevocationPending {
+            return RenewOutcome::Ended {
+                how: EndedHow::Revoked,
+            };
+        }
         live.leased_at = at.index;
         let grant = &mut live.grant;
         grant.ttl = renewal.ttl.unwrap_or(grant.ttl);

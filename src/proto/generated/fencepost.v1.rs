@@ -250,6 +250,10 @@ pub struct RenewItem {
     /// sends 0 is not affected.
     #[prost(uint64, tag = "4")]
     pub ttl_ms: u64,
+    /// The work has ended for good, and the lease only keeps it from running again too soon: a minimum hold. A
+    /// revocation then ends the grant at once, also one that is pending. A cluster that is not finalized ignores this.
+    #[prost(bool, tag = "5")]
+    pub finished: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RenewResponse {
@@ -424,6 +428,22 @@ pub struct Grant {
     /// When the lease expires without a renewal, on the same clock. For display only.
     #[prost(uint64, tag = "8")]
     pub expires_at_unix_ms: u64,
+    /// Set while a revocation is pending: the grant ends when its holder releases it, or with its lease.
+    #[prost(message, optional, tag = "9")]
+    pub revocation: ::core::option::Option<Revocation>,
+    /// The work has ended, and only a minimum hold remains: see RenewItem.finished.
+    #[prost(bool, tag = "10")]
+    pub finished: bool,
+}
+/// Who has revoked a grant, and why.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Revocation {
+    /// Empty if none was given.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// The operator's name in the access file. Empty without access control.
+    #[prost(string, tag = "2")]
+    pub operator: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRequest {
@@ -540,6 +560,9 @@ pub struct WatchRequest {
     /// How often to report progress without events, in milliseconds: 100 to 60,000; 0 means 5,000.
     #[prost(uint32, tag = "5")]
     pub progress_ms: u32,
+    /// Whether to include the events REVOCATION_PENDING.
+    #[prost(bool, tag = "6")]
+    pub pending_revocations: bool,
     #[prost(oneof = "watch_request::What", tags = "1, 2")]
     pub what: ::core::option::Option<watch_request::What>,
 }
@@ -586,12 +609,15 @@ pub struct WatchEvent {
     /// QUEUED: the position in the queue; 1 is next.
     #[prost(uint32, tag = "7")]
     pub position: u32,
-    /// REVOKED: the operator's reason, if given.
+    /// REVOKED, REVOCATION_PENDING: the operator's reason, if given.
     #[prost(string, tag = "8")]
     pub reason: ::prost::alloc::string::String,
     /// Milliseconds since 1970 on the leader's wall clock. For display only.
     #[prost(uint64, tag = "9")]
     pub at_unix_ms: u64,
+    /// REVOKED, REVOCATION_PENDING: as in Revocation.
+    #[prost(string, tag = "10")]
+    pub operator: ::prost::alloc::string::String,
 }
 /// How a waiter left the queue without a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -691,6 +717,8 @@ pub enum WatchEventKind {
     WaitedOut = 9,
     PlaceSuperseded = 10,
     Detached = 11,
+    /// The holder must stop. Its grant is live until REVOKED follows. Only if WatchRequest.pending_revocations is set.
+    RevocationPending = 12,
 }
 impl WatchEventKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -711,6 +739,7 @@ impl WatchEventKind {
             Self::WaitedOut => "WATCH_EVENT_KIND_WAITED_OUT",
             Self::PlaceSuperseded => "WATCH_EVENT_KIND_PLACE_SUPERSEDED",
             Self::Detached => "WATCH_EVENT_KIND_DETACHED",
+            Self::RevocationPending => "WATCH_EVENT_KIND_REVOCATION_PENDING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -728,6 +757,7 @@ impl WatchEventKind {
             "WATCH_EVENT_KIND_WAITED_OUT" => Some(Self::WaitedOut),
             "WATCH_EVENT_KIND_PLACE_SUPERSEDED" => Some(Self::PlaceSuperseded),
             "WATCH_EVENT_KIND_DETACHED" => Some(Self::Detached),
+            "WATCH_EVENT_KIND_REVOCATION_PENDING" => Some(Self::RevocationPending),
             _ => None,
         }
     }
@@ -829,7 +859,8 @@ pub mod issuer_client {
         /// Acquires a resource. It is granted if it is free, or if the same holder has it; the holder's earlier
         /// grant is then superseded and the new token is higher. Otherwise a request without a wait is answered with
         /// `held` and changes nothing. A request with a wait joins the resource's queue, first come, first served;
-        /// the response comes when it is granted or its wait ends.
+        /// the response comes when it is granted or its wait ends. A grant with a pending revocation counts as that of
+        /// another holder.
         ///
         /// A waiter keeps its position only while a call for it is open at some node. After a lost connection,
         /// immediately send the same request id to any node, with a higher attempt and the same wait. The position
@@ -894,6 +925,9 @@ pub mod issuer_client {
         /// change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
         /// others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
         /// caller, the others are renewed, and then the call fails with INVALID_FIELD.
+        ///
+        /// After `ended` with REVOKED, the grant may keep its resource until its lease ends. Stop the work, and then send
+        /// Release, so that the next holder can begin.
         pub async fn renew(
             &mut self,
             request: impl tonic::IntoRequest<super::RenewRequest>,
@@ -914,7 +948,8 @@ pub mod issuer_client {
             req.extensions_mut().insert(GrpcMethod::new("fencepost.v1.Issuer", "Renew"));
             self.inner.unary(req, path, codec).await
         }
-        /// Releases a grant. It may be repeated: the outcome is `released` again.
+        /// Releases a grant. It may be repeated: the outcome is `released` again. It also ends a grant with a pending
+        /// revocation; the outcome is then `ended` with REVOKED.
         pub async fn release(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseRequest>,
@@ -1072,7 +1107,8 @@ pub mod issuer_server {
         /// Acquires a resource. It is granted if it is free, or if the same holder has it; the holder's earlier
         /// grant is then superseded and the new token is higher. Otherwise a request without a wait is answered with
         /// `held` and changes nothing. A request with a wait joins the resource's queue, first come, first served;
-        /// the response comes when it is granted or its wait ends.
+        /// the response comes when it is granted or its wait ends. A grant with a pending revocation counts as that of
+        /// another holder.
         ///
         /// A waiter keeps its position only while a call for it is open at some node. After a lost connection,
         /// immediately send the same request id to any node, with a higher attempt and the same wait. The position
@@ -1100,11 +1136,15 @@ pub mod issuer_server {
         /// change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
         /// others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
         /// caller, the others are renewed, and then the call fails with INVALID_FIELD.
+        ///
+        /// After `ended` with REVOKED, the grant may keep its resource until its lease ends. Stop the work, and then send
+        /// Release, so that the next holder can begin.
         async fn renew(
             &self,
             request: tonic::Request<super::RenewRequest>,
         ) -> std::result::Result<tonic::Response<super::RenewResponse>, tonic::Status>;
-        /// Releases a grant. It may be repeated: the outcome is `released` again.
+        /// Releases a grant. It may be repeated: the outcome is `released` again. It also ends a grant with a pending
+        /// revocation; the outcome is then `ended` with REVOKED.
         async fn release(
             &self,
             request: tonic::Request<super::ReleaseRequest>,
@@ -2055,6 +2095,12 @@ pub struct StatusResponse {
     /// response yet.
     #[prost(uint64, tag = "38")]
     pub backlog: u64,
+    /// The level of this node's state, which says what commands the log may have, and the highest level that this node
+    /// supports. Finalize is due if all members support a higher level than the cluster has.
+    #[prost(uint32, tag = "39")]
+    pub level: u32,
+    #[prost(uint32, tag = "40")]
+    pub level_max: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {
@@ -2133,7 +2179,69 @@ pub mod revoke_response {
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Revoked {}
+pub struct Revoked {
+    /// An earlier call had revoked the grant, possibly a copy of this one.
+    #[prost(bool, tag = "1")]
+    pub already: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginRevocationRequest {
+    /// As in RevokeRequest.
+    #[prost(string, tag = "1")]
+    pub resource: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub token: u64,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginRevocationResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(oneof = "begin_revocation_response::Outcome", tags = "2, 3, 4, 5")]
+    pub outcome: ::core::option::Option<begin_revocation_response::Outcome>,
+}
+/// Nested message and enum types in `BeginRevocationResponse`.
+pub mod begin_revocation_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Outcome {
+        /// The revocation is pending, because of this call or an earlier one.
+        #[prost(message, tag = "2")]
+        Pending(super::RevocationPending),
+        /// The grant has ended as revoked.
+        #[prost(message, tag = "3")]
+        Revoked(super::Revoked),
+        /// The grant had already ended in another way.
+        #[prost(message, tag = "4")]
+        Ended(super::Ended),
+        #[prost(message, tag = "5")]
+        Unknown(super::Unknown),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevocationPending {
+    #[prost(string, tag = "1")]
+    pub holder: ::prost::alloc::string::String,
+    /// The approximate time until the lease ends. The grant ends then at the latest.
+    #[prost(uint64, tag = "2")]
+    pub remaining_ms: u64,
+    /// An earlier call had begun the revocation, possibly a copy of this one. Its reason and its operator stay.
+    #[prost(bool, tag = "3")]
+    pub already: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinalizeRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinalizeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The level of the cluster.
+    #[prost(uint32, tag = "2")]
+    pub level: u32,
+    /// The cluster had this level before.
+    #[prost(bool, tag = "3")]
+    pub already: bool,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaiseFloorRequest {
     /// Every future token will be greater. At most one day ahead of the leader's clock, in microseconds since 1970.
@@ -2429,7 +2537,8 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("fencepost.v1.Cluster", "WhoAmI"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends a grant. The request names the token, so a repeated or late call never affects a newer grant.
+        /// Ends a grant at once, although its holder may still work. The request names the token, so a repeated or late call
+        /// never affects a newer grant.
         pub async fn revoke(
             &mut self,
             request: impl tonic::IntoRequest<super::RevokeRequest>,
@@ -2449,6 +2558,59 @@ pub mod cluster_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("fencepost.v1.Cluster", "Revoke"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Revokes a grant, and lets its holder stop first. From now on, the grant cannot be renewed, resumed or superseded. It
+        /// ends as REVOKED when its holder releases it, or with its lease. It ends at once if only a minimum hold remains.
+        /// REFUSED until the cluster is finalized.
+        pub async fn begin_revocation(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BeginRevocationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginRevocationResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBuffers::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/fencepost.v1.Cluster/BeginRevocation",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("fencepost.v1.Cluster", "BeginRevocation"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Enables the log commands of the leader's version. REFUSED unless all members answer, and support them. After a
+        /// success or an unknown outcome, no node can be downgraded. It may be repeated.
+        pub async fn finalize(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FinalizeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinalizeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBuffers::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/fencepost.v1.Cluster/Finalize",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("fencepost.v1.Cluster", "Finalize"));
             self.inner.unary(req, path, codec).await
         }
         /// Makes all future tokens greater than a number, for instance than the tokens of a system that you migrate
@@ -2604,11 +2766,31 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::WhoAmIRequest>,
         ) -> std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status>;
-        /// Ends a grant. The request names the token, so a repeated or late call never affects a newer grant.
+        /// Ends a grant at once, although its holder may still work. The request names the token, so a repeated or late call
+        /// never affects a newer grant.
         async fn revoke(
             &self,
             request: tonic::Request<super::RevokeRequest>,
         ) -> std::result::Result<tonic::Response<super::RevokeResponse>, tonic::Status>;
+        /// Revokes a grant, and lets its holder stop first. From now on, the grant cannot be renewed, resumed or superseded. It
+        /// ends as REVOKED when its holder releases it, or with its lease. It ends at once if only a minimum hold remains.
+        /// REFUSED until the cluster is finalized.
+        async fn begin_revocation(
+            &self,
+            request: tonic::Request<super::BeginRevocationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginRevocationResponse>,
+            tonic::Status,
+        >;
+        /// Enables the log commands of the leader's version. REFUSED unless all members answer, and support them. After a
+        /// success or an unknown outcome, no node can be downgraded. It may be repeated.
+        async fn finalize(
+            &self,
+            request: tonic::Request<super::FinalizeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinalizeResponse>,
+            tonic::Status,
+        >;
         /// Makes all future tokens greater than a number, for instance than the tokens of a system that you migrate
         /// from. It never lowers anything.
         async fn raise_floor(
@@ -2836,6 +3018,94 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RevokeSvc(inner);
+                        let codec = crate::codec::SmallBuffers::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/fencepost.v1.Cluster/BeginRevocation" => {
+                    #[allow(non_camel_case_types)]
+                    struct BeginRevocationSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::BeginRevocationRequest>
+                    for BeginRevocationSvc<T> {
+                        type Response = super::BeginRevocationResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BeginRevocationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::begin_revocation(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BeginRevocationSvc(inner);
+                        let codec = crate::codec::SmallBuffers::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/fencepost.v1.Cluster/Finalize" => {
+                    #[allow(non_camel_case_types)]
+                    struct FinalizeSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::FinalizeRequest>
+                    for FinalizeSvc<T> {
+                        type Response = super::FinalizeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FinalizeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::finalize(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FinalizeSvc(inner);
                         let codec = crate::codec::SmallBuffers::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4331,6 +4601,9 @@ pub struct GrantRecord {
     /// Absent while the grant is live.
     #[prost(message, optional, tag = "5")]
     pub end: ::core::option::Option<GrantEnd>,
+    /// Set while the grant is live and its revocation is pending.
+    #[prost(message, optional, tag = "6")]
+    pub pending_revocation: ::core::option::Option<Revocation>,
     #[prost(oneof = "grant_record::Start", tags = "3, 4")]
     pub start: ::core::option::Option<grant_record::Start>,
 }
@@ -4354,6 +4627,9 @@ pub struct GrantEnd {
     /// The operator's reason for a revocation, if given.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
+    /// Who has revoked the grant, as in Revocation.
+    #[prost(string, tag = "4")]
+    pub operator: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListCallersRequest {}

@@ -132,6 +132,10 @@ impl CallPath {
         let failed = |failure| self.router.node.failure_status(failure);
         M::fill_defaults(backend, request);
         let validated = M::validate(request).map_err(failed)?;
+        // After the validation, which limits its texts, and before any effect.
+        if let Some(change) = request.change() {
+            change.log(M::NAME, context.caller, origin);
+        }
         let answer = M::answer_locally(backend, &validated, context.deadline);
         if let Some(response) = answer.await.map_err(failed)? {
             return Ok(response);

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use fencepost_core::grant::Revocation;
 use fencepost_core::{
     audit::{self, CallLine, Item, Kind, LogLine},
     grant::ClusterId,
@@ -174,12 +175,21 @@ fn command_of(command: &Command) -> audit::Command {
             });
             json.leases = Some(leases.collect());
         }
-        Command::Revoke(revoke) => {
-            let reason = revoke.reason.as_ref();
+        Command::Revoke(revoke) | Command::BeginRevocation(revoke) => {
+            let Revocation { reason, operator } = &revoke.revocation;
             json.resource = revoke.resource.as_str().to_owned();
             json.token = revoke.token.to_string();
-            json.reason = Some(reason.map(|reason| reason.as_str().to_owned()));
+            json.reason = Some(reason.as_ref().map(ToString::to_string));
+            json.operator = operator
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default();
         }
+        Command::Finish(finish) => {
+            json.token = finish.renewal.token.to_string();
+            json.ttl_ms = finish.renewal.ttl.map_or(0, |ttl| ttl.as_ms());
+        }
+        Command::RaiseLevel(raise) => json.level = raise.level.get(),
         Command::RaiseFloor(raise) => json.above = raise.above.to_string(),
         Command::Withdraw(withdraw) => {
             let places = withdraw.withdrawals.iter().map(|leaving| {
@@ -218,6 +228,13 @@ fn event_of(event: &Event) -> audit::Event {
     }
     if let Some(holder) = event.holder() {
         json.holder = holder.as_str().to_owned();
+    }
+    if let Some(Revocation { reason, operator }) = event.revocation() {
+        json.reason = reason.as_ref().map(ToString::to_string).unwrap_or_default();
+        json.operator = operator
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default();
     }
     match event {
         Event::Granted {
@@ -268,6 +285,7 @@ fn event_of(event: &Event) -> audit::Event {
             json.request_id = request.to_string();
             json.how = how.as_str().to_owned();
         }
+        Event::RevocationPending { token, .. } => json.token = token.to_string(),
         Event::FloorRaised { floor } => json.floor = floor.to_string(),
         Event::Admitted { token, .. } => json.token = token.to_string(),
     }

@@ -154,6 +154,8 @@ pub struct Config {
     pub log_level: String,
     /// The prefixes for which the metrics show the oldest grant and wait. They are distinct, and none is empty.
     pub age_prefixes: Vec<String>,
+    /// The highest level of the state that the node offers. It is no setting: tests lower it to imitate an older node.
+    pub level_max: fencepost_issuer::Level,
     /// The text and source of each setting as given, for `--check` and for warnings.
     raw_values: BTreeMap<&'static str, RawValue>,
 }

@@ -9,6 +9,7 @@ use crate::{
     access::AccessRules,
     telemetry::{LogFormat, check_level},
 };
+use fencepost_issuer::Level;
 
 use super::{
     Config, ConfigError, RawValue, Sources,
@@ -351,6 +352,19 @@ fn build_config(validator: &mut Validator) -> Option<Config> {
         log_format: log_format?,
         log_level: log_level?,
         age_prefixes: age_prefixes.unwrap_or_default(),
+        level_max: level_max(),
         raw_values: validator.raw_values.clone(),
     })
+}
+
+#[cfg(debug_assertions)]
+fn level_max() -> Level {
+    let number = std::env::var("FENCEPOST_TEST_LEVEL_MAX").ok();
+    let number = number.and_then(|text| text.parse().ok());
+    number.map_or(Level::NEWEST, Level::new)
+}
+
+#[cfg(not(debug_assertions))]
+fn level_max() -> Level {
+    Level::NEWEST
 }

@@ -86,6 +86,9 @@ pub struct Introduction {
     /// refuses a change of address otherwise.
     #[prost(bool, tag = "14")]
     pub follows_address_changes: bool,
+    /// The highest level of the replicated state whose commands the node can apply.
+    #[prost(uint32, tag = "15")]
+    pub level_max: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HelloRequest {

@@ -7,6 +7,8 @@ use fencepost_issuer::Event;
 pub(crate) struct Filter {
     pub(crate) name: NameFilter,
     pub(crate) renewals: bool,
+    /// Clients of 0.1.10 fail at an event that they do not know.
+    pub(crate) pending_revocations: bool,
 }
 
 #[derive(Debug)]
@@ -24,6 +26,11 @@ impl Filter {
             NameFilter::Exact(name) => name == resource,
             NameFilter::Prefix(prefix) => resource.as_str().starts_with(prefix.as_str()),
         };
-        name_matches && (self.renewals || !matches!(event, Event::Renewed { .. }))
+        name_matches
+            && match event {
+                Event::Renewed { .. } => self.renewals,
+                Event::RevocationPending { .. } => self.pending_revocations,
+                _ => true,
+            }
     }
 }

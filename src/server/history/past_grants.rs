@@ -3,9 +3,11 @@
 //! The history has no index by resource, which every entry would have to pay for. So a search looks at entry after
 //! entry until one ends a grant. The token of this grant names the entry that made it, and the search continues there.
 
+use std::sync::Arc;
+
 use fencepost_core::{
-    grant::EndedHow,
-    resource::{Holder, ResourceName, RevokeReason},
+    grant::{EndedHow, Revocation},
+    resource::{Holder, ResourceName},
     token::Token,
 };
 use fencepost_issuer::Event;
@@ -23,7 +25,7 @@ pub(crate) struct PastGrant {
     pub(crate) start: GrantStart,
     pub(crate) ended_at_ms: u64,
     pub(crate) how: EndedHow,
-    pub(crate) reason: Option<RevokeReason>,
+    pub(crate) revocation: Option<Arc<Revocation>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,7 +83,7 @@ impl HistoryState {
                 holder,
                 token,
                 how,
-                reason,
+                revocation,
                 ..
             } if resource == wanted => Some(PastGrant {
                 holder: holder.clone(),
@@ -89,7 +91,7 @@ impl HistoryState {
                 start: self.start_of(*token, entry.at_ms),
                 ended_at_ms: entry.at_ms,
                 how: *how,
-                reason: reason.clone(),
+                revocation: revocation.clone(),
             }),
             _ => None,
         })

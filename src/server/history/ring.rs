@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, mem::size_of, sync::Arc};
 
+use fencepost_core::grant::Revocation;
 use fencepost_issuer::{Event, LogId};
 
 /// What an `Arc<str>` takes besides its text, and what the ring takes for one entry.
@@ -30,13 +31,16 @@ impl EntryEvents {
 
 fn names_bytes(event: &Event) -> usize {
     let text = |text: &str| NAME_HEADER_BYTES + text.len();
-    let reason = match event {
-        Event::Ended { reason, .. } => reason.as_ref(),
-        _ => None,
-    };
+    let revocation = event.revocation().map_or(0, |revocation| {
+        let Revocation { reason, operator } = revocation;
+        NAME_HEADER_BYTES
+            + size_of::<Revocation>()
+            + reason.as_ref().map_or(0, |reason| text(reason.as_str()))
+            + operator.as_ref().map_or(0, |name| text(name.as_str()))
+    });
     event.resource().map_or(0, |name| text(name.as_str()))
         + event.holder().map_or(0, |name| text(name.as_str()))
-        + reason.map_or(0, |reason| text(reason.as_str()))
+        + revocation
 }
 
 /// The newest events, within a limit in bytes.

@@ -289,7 +289,11 @@ fn filter(name: &str, is_prefix: bool, renewals: bool) -> Filter {
         true => NameFilter::Prefix(name.to_owned()),
         false => NameFilter::Exact(ResourceName::new(name).unwrap()),
     };
-    Filter { name, renewals }
+    Filter {
+        name,
+        renewals,
+        pending_revocations: false,
+    }
 }
 
 fn is_woken(history: &History, watch: &IdleWatch) -> bool {

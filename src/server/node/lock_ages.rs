@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use fencepost_core::{resource::ResourceName, token::TokenValue};
+use fencepost_core::{grant::GrantStage, resource::ResourceName, token::TokenValue};
 use fencepost_issuer::{GrantsCopy, Machine};
 
 use crate::{
@@ -24,7 +24,7 @@ type StartTimes = Vec<Option<u64>>;
 pub(super) struct LockAges {
     /// The longest first, and the empty one last. A resource belongs to the first that matches.
     prefixes: Vec<String>,
-    /// For each prefix, a token below which it has no live grant. New grants have higher tokens, so each search continues
+    /// For each prefix, a token below which it has no live grant that counts. New grants have higher tokens, so each search continues
     /// where the last one stopped.
     cursors: Mutex<Vec<TokenValue>>,
 }
@@ -66,8 +66,9 @@ impl LockAges {
         let search = |(group, cursor): (usize, &mut TokenValue)| {
             for grant in grants.starting_at(*cursor) {
                 *cursor = grant.token.value();
-                // The first condition only saves time.
-                if grant.resource.as_str().starts_with(&self.prefixes[group])
+                // A minimum hold is no work that could be stuck. The second condition only saves time.
+                if grant.stage != GrantStage::Finished
+                    && grant.resource.as_str().starts_with(&self.prefixes[group])
                     && self.group_of(&grant.resource) == group
                 {
                     return Some(grant.granted_at_ms);

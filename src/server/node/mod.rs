@@ -594,6 +594,7 @@ fn raft_config(
         data_dir: forming::real_data_dir(config),
         rebuild_step: forming::rebuild_step(config),
         avoids_leading: config.avoids_leading,
+        level_max: config.level_max,
         timing: Timing {
             heartbeat: config.heartbeat,
             election_min: config.election_min,

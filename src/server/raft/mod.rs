@@ -32,7 +32,7 @@
 //! | `liveness` | Records who has answered, and when. Knows who leads. | `Liveness` |
 //! | `network` | Carries calls to other nodes. | `Network` |
 //! | `peer_port` | Validates and answers the calls of other nodes. | `PeerValidator` |
-//! | `proposals` | Commits commands, confirms reads, and raises the floor, a number that is added to every token. | `Proposer` |
+//! | `proposals` | Commits commands, confirms reads, and raises the level and the floor, a number that is added to every token. | `Proposer` |
 //! | `elections` | Changes the leader sooner than Raft's timeouts would. | `Transfers` |
 //! | `members` | Adds, removes, moves and replaces members. | `MemberChanges` |
 //! | `bootstrap` | Forms, joins or rejoins a cluster when the node starts. | `Bootstrapper` |
@@ -94,7 +94,7 @@ pub use base::{
 pub use liveness::cluster_contact::{ClusterContact, NotCaughtUp};
 pub use network::open_calls::ReportOpenCallsError;
 pub use node::RaftNode;
-pub use proposals::proposer::AppliedCommand;
+pub use proposals::{levels::Finalized, proposer::AppliedCommand};
 
 pub(crate) use bootstrap::{blank_node::Restart, form_on_request::FormOutcome};
 pub(crate) use disk::STUCK_AFTER;

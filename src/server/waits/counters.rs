@@ -59,6 +59,7 @@ impl QueueCounters {
                 Event::Granted { .. }
                 | Event::Renewed { .. }
                 | Event::Ended { .. }
+                | Event::RevocationPending { .. }
                 | Event::FloorRaised { .. }
                 | Event::Admitted { .. } => {}
             }

@@ -105,6 +105,7 @@ fn event_outcome(at: LogId, event: &Event) -> Option<(RequestKey, WaitOutcome)> 
         Event::Left { request, how, .. } => Some((*request, WaitOutcome::Left { at, how: *how })),
         Event::Renewed { .. }
         | Event::Ended { .. }
+        | Event::RevocationPending { .. }
         | Event::Queued { .. }
         | Event::FloorRaised { .. }
         | Event::Admitted { .. } => None,

@@ -284,6 +284,7 @@ pub fn grant(resource: &str, holder: &str, value: u64) -> Grant {
         renewals: 2,
         granted_at_unix_ms: 1_700_000_000_000,
         expires_at_unix_ms: 1_700_000_030_000,
+        ..Grant::default()
     }
 }
 
@@ -581,8 +582,22 @@ impl Cluster for NodeService {
         let (header, _) = self.record_call("revoke", &request).await?;
         Ok(Response::new(RevokeResponse {
             header: Some(header),
-            outcome: Some(revoke_response::Outcome::Revoked(Revoked {})),
+            outcome: Some(revoke_response::Outcome::Revoked(Revoked::default())),
         }))
+    }
+
+    async fn begin_revocation(
+        &self,
+        _request: Request<fencepost_proto::v1::BeginRevocationRequest>,
+    ) -> Result<Response<fencepost_proto::v1::BeginRevocationResponse>, Status> {
+        Err(Status::unimplemented("as a node of 0.1.10"))
+    }
+
+    async fn finalize(
+        &self,
+        _request: Request<fencepost_proto::v1::FinalizeRequest>,
+    ) -> Result<Response<fencepost_proto::v1::FinalizeResponse>, Status> {
+        Err(Status::unimplemented("as a node of 0.1.10"))
     }
 
     async fn raise_floor(

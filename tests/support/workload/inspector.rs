@@ -177,6 +177,7 @@ impl Inspector {
             }
         }
         Request::Watch(v1::WatchRequest {
+            pending_revocations: false,
             what: Some(what),
             after,
             renewals: self.rng.percent(50),

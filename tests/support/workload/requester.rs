@@ -244,6 +244,7 @@ impl Requester {
         let ttl_ms = *self.rng.pick(&[0, 0, 150, 400, 1_200]);
         let grants = (0..=self.rng.below(6)).filter_map(|_| self.known_grant());
         let items = grants.map(|grant| v1::RenewItem {
+            finished: false,
             ttl_ms: ttl_ms * u64::from(grant.resource != RESOURCES[0]),
             resource: grant.resource,
             holder: grant.holder,

@@ -94,6 +94,7 @@ impl Watcher {
 
     async fn open(&self, node: usize) -> Result<Streaming<WatchResponse>, Status> {
         let request = WatchRequest {
+            pending_revocations: false,
             what: Some(What::Prefix(self.record.prefix.clone())),
             after: Some(Cursor {
                 cluster_id: self.cluster_id.clone(),
@@ -147,6 +148,7 @@ pub(crate) fn to_observed(event: fencepost_proto::v1::WatchEvent) -> ObservedEve
         Kind::Released => "released",
         Kind::Expired => "expired",
         Kind::Revoked => "revoked",
+        Kind::RevocationPending => "revocation_pending",
         Kind::Superseded => "superseded",
         Kind::Queued => "queued",
         Kind::Withdrawn => "left: withdrawn",

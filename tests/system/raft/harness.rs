@@ -183,6 +183,7 @@ impl NodeSetup {
             data_dir: None,
             rebuild_step: REBUILD_BY_HAND,
             avoids_leading: false,
+            level_max: fencepost_issuer::Level::NEWEST,
             timing: self.timing,
             snapshots: self.snapshots,
             in_flight_max: self.in_flight_max,

@@ -4,10 +4,10 @@ use fencepost_core::grant::ClusterId;
 use fencepost_core::limits::{FLOOR_MAX, NODE_IDS_MAX, TOKEN_VALUE_MAX};
 use fencepost_core::resource::IssuerName;
 
-use crate::codec::DecodeError;
 use crate::codec::bytes::{Put, Reader};
+use crate::codec::{DecodeError, fields};
 use crate::machine::Bounds;
-use crate::{LogId, Machine};
+use crate::{Level, LogId, Machine};
 
 use super::SnapshotError;
 use super::records::{Format, HEAD, StateBuilder, expect_tag};
@@ -26,7 +26,11 @@ pub(super) struct Counts {
 pub(super) fn put_head(bytes: &mut Vec<u8>, machine: &Machine) {
     bytes.put_u8(HEAD);
     bytes.put(&MAGIC);
-    bytes.put_u8(Format::Bytes.number());
+    let format = Format::of_level(machine.level);
+    bytes.put_u8(format.number());
+    if format.has_stages() {
+        fields::put_level(bytes, machine.level);
+    }
     bytes.put_u128(machine.cluster.get());
     bytes.put_text(machine.issuer.as_str());
     bytes.put_u64(u64::from(machine.bounds.settled_ids_max));
@@ -58,11 +62,16 @@ pub(super) fn read_head(record: &[u8]) -> Result<(StateBuilder, Counts), Snapsho
         return Err(DecodeError::Field { field: "magic" }.into());
     }
     let format = Format::from_number(reader.u8()?)?;
+    let level = match format.has_stages() {
+        true => fields::level(&mut reader)?,
+        false => Level::INITIAL,
+    };
     let cluster = ClusterId::new(reader.u128()?);
     let issuer = IssuerName::new(reader.text("issuer")?)
         .map_err(|_| DecodeError::Field { field: "issuer" })?;
     let bounds = read_bounds(&mut reader, format)?;
     let mut machine = Machine::with_bounds(issuer, cluster, bounds);
+    machine.level = level;
     machine.applied = LogId::new(reader.u64()?, reader.u64()?);
     machine.last_token = reader.u64()?;
     machine.floor = reader.u64()?;

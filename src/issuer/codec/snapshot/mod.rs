@@ -6,7 +6,7 @@
 //! one end record with the digest of all previous bytes. Equal states have equal bytes, so this is also the
 //! digest of the state. Records are small, so the encoded state never has to fit into memory.
 //!
-//! Older formats are read but never written: [`Format`](records::Format) lists them.
+//! [`Format`] lists the formats. Each level has one that it writes, and all are read.
 
 mod head;
 mod records;
@@ -21,7 +21,7 @@ use crate::Machine;
 use crate::block_map::BlockMap;
 use crate::machine::StateDigest;
 use head::put_head;
-use records::{END, put_grant, put_mark, put_node_id, put_retained, put_waiter};
+use records::{END, Format, put_grant, put_mark, put_node_id, put_retained, put_waiter};
 use stream::{RecordReader, put_record};
 
 /// Why a snapshot cannot be installed. The current state is unchanged.
@@ -64,12 +64,13 @@ impl Snapshot {
         for queued in machine.queues.iter() {
             put_record(&mut waiters, |bytes| put_waiter(bytes, queued));
         }
+        let (format, revocations) = (Format::of_level(machine.level), machine.revocations.clone());
         let records = iter::once(start)
             .chain(encode(machine.requests.retained(), |bytes, _, entry| {
                 put_retained(bytes, entry);
             }))
-            .chain(encode(machine.grants.records(), |bytes, _, live| {
-                put_grant(bytes, live);
+            .chain(encode(machine.grants.records(), move |bytes, _, live| {
+                put_grant(bytes, format, live, &revocations);
             }))
             .chain(iter::once(waiters))
             .chain(encode(machine.marks.entries(), put_mark));

@@ -1,6 +1,6 @@
 //! Encoding of the records of a snapshot.
 
-use fencepost_core::grant::Grant;
+use fencepost_core::grant::{Grant, GrantStage};
 use fencepost_core::resource::ResourceName;
 use fencepost_core::token::TokenValue;
 
@@ -9,11 +9,12 @@ use crate::codec::{DecodeError, fields};
 use crate::grants::{GrantRecord, LEASED_AT_UNKNOWN, Request};
 use crate::queues::QueuedWaiter;
 use crate::requests::{FinalOutcome, Retained, SettledRequest, Tombstone};
-use crate::{InstanceId, LimitScope, Machine, NodeId, RequestKey, Waiter};
+use crate::revocations::{self, Revocations};
+use crate::{InstanceId, Level, LimitScope, Machine, NodeId, RequestKey, Waiter};
 
 use super::SnapshotError;
 
-/// The snapshot formats, in order. All are read, and the last one is written.
+/// The snapshot formats, in order. All are read, and the level decides which is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Format {
     /// Grants and request ids.
@@ -24,20 +25,37 @@ pub(super) enum Format {
     Register,
     /// Adds the memory limits, and for each grant the entry that started its lease.
     Bytes,
+    /// Adds the level, and for each grant its stage and its pending revocation.
+    Stages,
 }
 
 impl Format {
+    /// At the initial level, nodes of 0.1.10 must be able to read the snapshot.
+    pub(super) fn of_level(level: Level) -> Self {
+        match level {
+            Level::INITIAL => Self::Bytes,
+            _ => Self::Stages,
+        }
+    }
+
     pub(super) const fn number(self) -> u8 {
         match self {
             Self::First => 1,
             Self::Queues => 2,
             Self::Register => 3,
             Self::Bytes => 4,
+            Self::Stages => 5,
         }
     }
 
     pub(super) fn from_number(number: u8) -> Result<Self, DecodeError> {
-        let all = [Self::First, Self::Queues, Self::Register, Self::Bytes];
+        let all = [
+            Self::First,
+            Self::Queues,
+            Self::Register,
+            Self::Bytes,
+            Self::Stages,
+        ];
         let known = all.into_iter().find(|format| format.number() == number);
         known.ok_or(DecodeError::Format { found: number })
     }
@@ -52,6 +70,10 @@ impl Format {
 
     pub(super) fn has_bytes(self) -> bool {
         self >= Self::Bytes
+    }
+
+    pub(super) fn has_stages(self) -> bool {
+        self >= Self::Stages
     }
 }
 
@@ -172,7 +194,12 @@ fn read_final_outcome(reader: &mut Reader<'_>) -> Result<FinalOutcome, DecodeErr
     }
 }
 
-pub(super) fn put_grant(bytes: &mut Vec<u8>, live: &GrantRecord) {
+pub(super) fn put_grant(
+    bytes: &mut Vec<u8>,
+    format: Format,
+    live: &GrantRecord,
+    revocations: &Revocations,
+) {
     let GrantRecord {
         grant,
         request,
@@ -189,6 +216,12 @@ pub(super) fn put_grant(bytes: &mut Vec<u8>, live: &GrantRecord) {
     put_request(bytes, request);
     bytes.put_u8(u8::from(grant.after_wait));
     bytes.put_u64(*leased_at);
+    if format.has_stages() {
+        fields::put_stage(bytes, grant.stage);
+    }
+    if grant.stage == GrantStage::RevocationPending {
+        fields::put_revocation(bytes, revocations.get(grant.token.value()));
+    }
 }
 
 pub(super) fn put_waiter(bytes: &mut Vec<u8>, queued: &QueuedWaiter) {
@@ -284,6 +317,7 @@ impl StateBuilder {
             token: fields::token(&mut reader)?,
             ttl: fields::ttl(&mut reader)?,
             after_wait: false,
+            stage: GrantStage::Working,
             renewals: reader.varint()?,
             granted_at_ms: reader.u64()?,
             expires_at_ms: reader.u64()?,
@@ -295,6 +329,13 @@ impl StateBuilder {
             false if grant.renewals == 0 => grant.token.index(),
             false => LEASED_AT_UNKNOWN,
         };
+        if self.format.has_stages() {
+            grant.stage = fields::stage(&mut reader)?;
+        }
+        let revocation = match grant.stage {
+            GrantStage::RevocationPending => revocations::shared(&fields::revocation(&mut reader)?),
+            GrantStage::Working | GrantStage::Finished => None,
+        };
         reader.end()?;
         let machine = &mut self.machine;
         let token = grant.token.value();
@@ -303,6 +344,9 @@ impl StateBuilder {
             return Err(SnapshotError::Inconsistent {
                 what: "the token of a live grant is out of order or has ended",
             });
+        }
+        if let Some(revocation) = revocation {
+            machine.revocations.insert(token, revocation);
         }
         grant.holder = machine.holders.add_grant(&grant.holder);
         let key = request.key;
@@ -333,7 +377,7 @@ impl StateBuilder {
         let machine = &mut self.machine;
         let live = machine.grants.get_by_resource(&resource);
         let held = live.is_some();
-        let holds = live.is_some_and(|live| live.grant.holder == holder);
+        let holds = live.is_some_and(|live| live.grant.may_be_superseded_by(&holder));
         let waiter = Waiter {
             resource: resource.clone(),
             holder: machine.holders.add_waiter(&holder),

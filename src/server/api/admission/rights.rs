@@ -1,6 +1,6 @@
 //! The rights that each request needs, and their check. `server/access` knows the callers and what they may do.
 
-use std::sync::Arc;
+use std::{fmt::Debug, sync::Arc};
 
 use fencepost_core::{limits::HOLDER_CHARS_MAX, resource::ResourceName};
 use fencepost_issuer::Replica;
@@ -24,6 +24,56 @@ pub(in crate::api) trait ControlledRequest {
     /// The holder names in the request.
     fn holders(&mut self) -> Vec<HolderName<'_>> {
         Vec::new()
+    }
+
+    /// What the request changes, if only an operator may send it.
+    fn change(&self) -> Option<Change<'_>> {
+        None
+    }
+}
+
+/// A change by an operator, for the node's log.
+pub(in crate::api) enum Change<'a> {
+    Revocation {
+        resource: &'a str,
+        token: u64,
+        reason: &'a str,
+    },
+    OfCluster(&'a dyn Debug),
+}
+
+impl Change<'_> {
+    /// The log limits the lines of each place in the code. So a mass revocation neither floods it nor hides other changes.
+    /// `caller` is empty without access control.
+    pub(in crate::api) fn log(&self, method: &str, caller: &str, origin: &CallOrigin) {
+        let caller = Some(caller).filter(|name| !name.is_empty());
+        let client = origin.client.map(tracing::field::display);
+        match *self {
+            Self::Revocation {
+                resource,
+                token,
+                reason,
+            } => {
+                tracing::info!(
+                    method,
+                    caller,
+                    client,
+                    resource,
+                    token,
+                    reason,
+                    "an operator asks for a revocation"
+                );
+            }
+            Self::OfCluster(request) => {
+                tracing::info!(
+                    method,
+                    caller,
+                    client,
+                    ?request,
+                    "an operator asks for a change of the cluster"
+                );
+            }
+        }
     }
 }
 
@@ -159,10 +209,36 @@ macro_rules! requests {
 requests! { |this| read_prefix(&this.prefix), ListRequest ListLocksRequest ListContendedRequest }
 requests! { |this| vec![on(Right::Read, &this.resource)], DescribeRequest HistoryRequest }
 requests! { |this| vec![on(Right::Admit, &this.resource)], AdmitRequest HighWaterRequest ReportRequest }
-requests! { |this| vec![on(Right::Operate, &this.resource)], RevokeRequest }
-requests! { |_this| operate(), RaiseFloorRequest AddNodeRequest PromoteRequest RemoveNodeRequest TransferLeaderRequest }
-requests! { |_this| operate(), FormClusterRequest UpdateNodeRequest ReplaceNodeRequest }
 requests! { |_this| Vec::new(), StatusRequest WhoAmIRequest ListCallersRequest }
+
+/// Requests of operators. The log has each of them.
+macro_rules! changes {
+    (|$this:ident| $change:expr, $($request:ident)*) => {$(
+        impl ControlledRequest for v1::$request {
+            fn permissions(&self) -> Vec<Permission<'_>> {
+                match self.change() {
+                    Some(Change::Revocation { resource, .. }) => vec![on(Right::Operate, resource)],
+                    _ => operate(),
+                }
+            }
+
+            fn change(&self) -> Option<Change<'_>> {
+                let $this = self;
+                Some($change)
+            }
+        }
+    )*};
+}
+
+changes! {
+    |this| Change::Revocation { resource: &this.resource, token: this.token, reason: &this.reason },
+    RevokeRequest BeginRevocationRequest
+}
+changes! {
+    |this| Change::OfCluster(this),
+    RaiseFloorRequest FinalizeRequest TransferLeaderRequest
+    FormClusterRequest AddNodeRequest PromoteRequest RemoveNodeRequest UpdateNodeRequest ReplaceNodeRequest
+}
 
 /// The start of a stream. Any known caller may open one, and each operation on it is checked later.
 pub(in crate::api) struct OpenStream;

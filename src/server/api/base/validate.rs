@@ -2,7 +2,7 @@
 //! exceeds.
 
 use fencepost_core::{
-    grant::{AskedAt, RequestId, Ttl},
+    grant::{AskedAt, RequestId, Revocation, Ttl},
     limits::{
         LIST_PAGE_DEFAULT, LIST_PAGE_MAX, RENEWALS_PER_COMMAND_MAX, RESOURCE_NAME_CHARS_MAX,
         TTL_MS_MAX, TTL_MS_MIN, WAIT_MS_MAX,
@@ -39,6 +39,8 @@ pub(in crate::api) struct GrantKey {
 pub(in crate::api) struct ValidatedRenewal {
     pub(in crate::api) key: GrantKey,
     pub(in crate::api) renewal: Renewal,
+    /// Only a minimum hold remains.
+    pub(in crate::api) is_finished: bool,
 }
 
 #[derive(Debug)]
@@ -105,6 +107,7 @@ fn renewal(n: usize, item: &v1::RenewItem) -> Result<ValidatedRenewal, Failure> 
     Ok(ValidatedRenewal {
         key,
         renewal: Renewal { token, ttl },
+        is_finished: item.finished,
     })
 }
 
@@ -191,15 +194,22 @@ pub(in crate::api) fn last_name(encoded: &str, prefix: &str) -> Option<ResourceN
 }
 
 /// The leader sets the timestamp.
-pub(in crate::api) fn revoke(request: &v1::RevokeRequest) -> Result<Revoke, Failure> {
-    let reason = match request.reason.as_str() {
+pub(in crate::api) fn revoke(
+    resource_: &str,
+    token_: u64,
+    reason: &str,
+) -> Result<Revoke, Failure> {
+    let reason = match reason {
         "" => None,
         text => Some(RevokeReason::new(text).map_err(|error| invalid_name("", &error))?),
     };
     Ok(Revoke {
-        resource: resource("", &request.resource)?,
-        token: token("token", request.token)?,
-        reason,
+        resource: resource("", resource_)?,
+        token: token("token", token_)?,
+        revocation: Revocation {
+            reason,
+            operator: None,
+        },
         stamped_at_ms: 0,
     })
 }

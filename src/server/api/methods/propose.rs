@@ -38,6 +38,8 @@ struct ProposalCounters {
     release: Counter,
     expire: Counter,
     revoke: Counter,
+    begin_revocation: Counter,
+    finish: Counter,
     raise_floor: Counter,
     withdraw: Counter,
     admit: Counter,
@@ -51,6 +53,8 @@ impl Proposer {
             release: metrics.proposals("release"),
             expire: metrics.proposals("expire"),
             revoke: metrics.proposals("revoke"),
+            begin_revocation: metrics.proposals("begin_revocation"),
+            finish: metrics.proposals("finish"),
             raise_floor: metrics.proposals("raise_floor"),
             withdraw: metrics.proposals("withdraw"),
             admit: metrics.proposals("admit"),
@@ -72,8 +76,12 @@ impl Proposer {
             Command::RaiseFloor(_) => self.counters.raise_floor.inc(),
             Command::Withdraw(_) => self.counters.withdraw.inc(),
             Command::Admit(_) => self.counters.admit.inc(),
-            // Only `leader_tasks` proposes it, and its counter appears with the first one.
-            Command::Promote(_) => self.metrics.proposals(command.name()).inc(),
+            Command::BeginRevocation(_) => self.counters.begin_revocation.inc(),
+            Command::Finish(_) => self.counters.finish.inc(),
+            // No method proposes these here, and their counters appear with the first one.
+            Command::Promote(_) | Command::RaiseLevel(_) => {
+                self.metrics.proposals(command.name()).inc()
+            }
         }
     }
 
@@ -171,6 +179,7 @@ fn propose_error(error: ProposeError, deadline: Instant) -> CallError {
         )
         .retry_after(retry_after),
         ProposeError::NoTokens { why } => Failure::new(Reason::NoLeader, why),
+        ProposeError::NotFinalized => Failure::new(Reason::Refused, error.to_string()),
         ProposeError::TooLarge { bytes, max } => Failure::invalid(
             "request",
             format!("at most {max} encoded bytes, not {bytes}"),

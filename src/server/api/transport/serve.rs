@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use fencepost_core::limits::{
-    CHAR_BYTES_MAX, CLIENTS_BYTES_MAX, HOLDER_CHARS_MAX, LIST_PAGE_MAX, RENEWALS_PER_COMMAND_MAX,
-    RESOURCE_NAME_CHARS_MAX,
+    CALLER_CHARS_MAX, CHAR_BYTES_MAX, CLIENTS_BYTES_MAX, HOLDER_CHARS_MAX, LIST_PAGE_MAX,
+    REASON_CHARS_MAX, RENEWALS_PER_COMMAND_MAX, RESOURCE_NAME_CHARS_MAX,
 };
 use fencepost_proto::{
     V1_DESCRIPTORS,
@@ -70,7 +70,8 @@ const _: () = {
     const ITEM_BYTES_MAX: usize =
         (RESOURCE_NAME_CHARS_MAX + HOLDER_CHARS_MAX) * CHAR_BYTES_MAX + 128;
     assert!(RENEWALS_PER_COMMAND_MAX * ITEM_BYTES_MAX <= REQUEST_BYTES_MAX);
-    assert!(LIST_PAGE_MAX * ITEM_BYTES_MAX <= RESPONSE_BYTES_MAX);
+    const REVOCATION_BYTES_MAX: usize = (REASON_CHARS_MAX + CALLER_CHARS_MAX) * CHAR_BYTES_MAX + 16;
+    assert!(LIST_PAGE_MAX * (ITEM_BYTES_MAX + REVOCATION_BYTES_MAX) <= RESPONSE_BYTES_MAX);
     // With the default number of connections. Each takes about 20 KiB besides its budget.
     const CONNECTION_BYTES: usize = HTTP2.budget.connection_bytes + (20 << 10);
     assert!((HTTP2.budget.shared_bytes + 10_000 * CONNECTION_BYTES) as u64 <= CLIENTS_BYTES_MAX);

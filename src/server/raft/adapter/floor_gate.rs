@@ -81,11 +81,13 @@ impl FloorGate {
 /// Whether a command must follow the floor in the log. An entry that ends a grant can issue a token to a waiter.
 pub(in crate::raft) fn needs_floor(command: &Command) -> bool {
     match command {
-        Command::Renew(_) | Command::Admit(_) => false,
+        Command::Renew(_) | Command::RaiseLevel(_) | Command::Admit(_) => false,
         Command::Acquire(_)
         | Command::Release(_)
         | Command::Expire(_)
         | Command::Revoke(_)
+        | Command::BeginRevocation(_)
+        | Command::Finish(_)
         | Command::RaiseFloor(_)
         | Command::Withdraw(_)
         | Command::Promote(_) => true,

@@ -15,7 +15,9 @@ use std::{
 };
 
 use fencepost_core::resource::IssuerName;
-use fencepost_issuer::{Command, InstanceId, InvariantViolation, LogId, Machine, Replica, codec};
+use fencepost_issuer::{
+    Command, InstanceId, InvariantViolation, Level, LogId, Machine, Replica, codec,
+};
 use futures_util::{Stream, StreamExt};
 use openraft::{
     EntryPayload,
@@ -71,6 +73,13 @@ impl StateView {
     pub fn read<T>(&self, look: impl FnOnce(&Replica) -> T) -> Option<T> {
         let replica = self.replica.read().unwrap_or_else(PoisonError::into_inner);
         replica.as_ref().map(look)
+    }
+
+    /// The level that this node has applied. The cluster has at least this one.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        let level = self.read(|replica| replica.machine().level());
+        level.unwrap_or(Level::INITIAL)
     }
 }
 

@@ -10,6 +10,7 @@ use std::{
 };
 
 use fencepost_core::{grant::ClusterId, resource::IssuerName};
+use fencepost_issuer::Level;
 use fencepost_tls::NodeTls;
 use thiserror::Error;
 
@@ -52,6 +53,8 @@ pub struct RaftConfig {
     pub rebuild_step: &'static str,
     /// This node leads only while no other one can.
     pub avoids_leading: bool,
+    /// The highest level that this node offers.
+    pub level_max: Level,
     /// Heartbeat and election timeouts.
     pub timing: Timing,
     /// When to take a snapshot.

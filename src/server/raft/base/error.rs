@@ -34,6 +34,11 @@ pub enum ProposeError {
         /// Which clocks differ, and what to do.
         why: String,
     },
+    /// Some members may be unable to apply the command. Nothing was done.
+    #[error(
+        "this call needs a finalized cluster: upgrade all nodes, and run `fencepost cluster finalize`"
+    )]
+    NotFinalized,
     /// The encoded command is too long for a log entry. Nothing was done.
     #[error("the command takes {bytes} bytes, and at most {max} fit into an entry")]
     TooLarge {

@@ -194,6 +194,7 @@ mod tests {
             data_dir: None,
             rebuild_step: REBUILD_BY_HAND,
             avoids_leading: false,
+            level_max: fencepost_issuer::Level::NEWEST,
             timing: Timing::default(),
             snapshots: SnapshotPolicy::default(),
             in_flight_max: 1,

@@ -64,6 +64,10 @@ impl MemberChanges {
             )),
         })?;
         self.check_can_join(node_id, peer_address, &peer)?;
+        let level = self
+            .levels
+            .check_new_member(peer_address, peer.level_max, deadline);
+        let _level = level.await?;
         let record = NodeRecord {
             instance: peer.instance,
             peer_address: peer_address.to_owned(),

@@ -92,7 +92,7 @@ impl MemberChanges {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let blocked = self.addresses.pending_moves().into_iter().find(|pending| {
                 self.addresses.confirmed_address(pending.node).is_none()
-                    && !self.liveness.has_contact()
+                    && !self.live.liveness().has_contact()
             });
             let why = blocked.as_ref().map(describe);
             if let Some(why) = why.as_ref().filter(|_| why != reported) {

@@ -31,8 +31,9 @@ use crate::raft::{
     AppliedMembership, StateView,
     adapter::Raft,
     identity::{Identity, LocalNode, MemberAddresses, Participation},
-    liveness::{LiveMembers, Liveness},
+    liveness::LiveMembers,
     network::Network,
+    proposals::Levels,
 };
 
 pub(super) use replacement::SILENCE_MIN;
@@ -44,8 +45,8 @@ pub(super) struct MemberChanges {
     participation: Arc<Participation>,
     addresses: Arc<MemberAddresses>,
     network: Network,
-    liveness: Arc<Liveness>,
     live: Arc<LiveMembers>,
+    levels: Arc<Levels>,
     view: StateView,
     applied_membership: watch::Receiver<Arc<AppliedMembership>>,
 }
@@ -55,8 +56,8 @@ impl MemberChanges {
         raft: Raft,
         identity: &Identity,
         network: Network,
-        liveness: Arc<Liveness>,
         live: Arc<LiveMembers>,
+        levels: Arc<Levels>,
         view: StateView,
         applied_membership: watch::Receiver<Arc<AppliedMembership>>,
     ) -> Self {
@@ -66,8 +67,8 @@ impl MemberChanges {
             participation: identity.participation(),
             addresses: identity.addresses(),
             network,
-            liveness,
             live,
+            levels,
             view,
             applied_membership,
         }

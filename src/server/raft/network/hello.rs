@@ -7,7 +7,7 @@ use fencepost_core::{
     grant::ClusterId,
     limits::{ISSUER_NAME_CHARS_MAX, NODE_ADDRESS_BYTES_MAX},
 };
-use fencepost_issuer::LogId;
+use fencepost_issuer::{Level, LogId};
 use thiserror::Error;
 use tonic::Code;
 
@@ -44,6 +44,8 @@ pub(in crate::raft) struct PeerIntroduction {
     /// The nodes with which an operator may form a cluster. Empty if it belongs to one, or has seen one.
     pub(in crate::raft) initial_members: BTreeMap<u64, String>,
     pub(in crate::raft) replace_mode: ReplaceMode,
+    /// The highest level whose commands it can apply.
+    pub(in crate::raft) level_max: Level,
     /// What its membership says about this node.
     pub(in crate::raft) standing: Standing,
     /// The last committed entry that this node is known to have acknowledged.
@@ -163,6 +165,7 @@ pub(in crate::raft) fn introduction(local: &LocalNode) -> wire::Introduction {
         replace_mode: replace_mode.unwrap_or_default().into(),
         // A leader of 0.1.10 refuses a change of address without this.
         follows_address_changes: true,
+        level_max: local.config().level_max.get(),
         protocol: wire::Protocol::Protocol2.into(),
         node_id: local.node_id(),
         instance: Bytes::copy_from_slice(&local.instance().to_bytes()),
@@ -213,6 +216,7 @@ fn validate_reply(reply: wire::HelloReply) -> Result<PeerIntroduction, &'static 
             .map_err(|_| "its secret hash does not have 32 bytes")?,
         cluster,
         replace_mode: peer.replace_mode(),
+        level_max: Level::new(peer.level_max),
         issuer: peer.issuer,
         peer_address: peer.peer_address,
         client_address: peer.client_address,

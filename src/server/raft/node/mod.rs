@@ -21,7 +21,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fencepost_issuer::Command;
+use fencepost_issuer::{Command, Level};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::{sync::watch::Receiver, time::timeout};
 
@@ -29,21 +29,21 @@ use crate::{
     overload::OverloadDetector,
     port::{ConnectionCounts, Listener},
     raft::{
-        AppliedCommand, AppliedMembership, ChangeError, ClusterContact, FatalError, FormOutcome,
-        ForwardError, ForwardedCall, LeaderHint, Leadership, NodeRecord, NotCaughtUp, OpenCall,
-        OpenCallsHandler, ProposeError, ReadError, Replacement, ReportOpenCallsError, Restart,
-        Role, STUCK_AFTER, StateView, Status,
+        AppliedCommand, AppliedMembership, ChangeError, ClusterContact, FatalError, Finalized,
+        FormOutcome, ForwardError, ForwardedCall, LeaderHint, Leadership, NodeRecord, NotCaughtUp,
+        OpenCall, OpenCallsHandler, ProposeError, ReadError, Replacement, ReportOpenCallsError,
+        Restart, Role, STUCK_AFTER, StateView, Status,
         adapter::{FloorGate, Raft},
         base::{ShutdownReason, Tasks},
         bootstrap::Bootstrapper,
         disk::Disk,
         elections::Transfers,
         identity::{LocalNode, Participation},
-        liveness::{CurrentLeader, Liveness},
+        liveness::{CurrentLeader, LiveMembers, Liveness},
         members::MemberChanges,
         network::{LeaderProbe, Network},
         peer_port::PeerPort,
-        proposals::{Proposer, ReadBarrier, floor_ahead},
+        proposals::{Levels, Proposer, ReadBarrier, floor_ahead},
     },
 };
 
@@ -69,7 +69,9 @@ struct Groups {
     network: Network,
     port: Arc<PeerPort>,
     proposer: Arc<Proposer>,
-    reads: ReadBarrier,
+    reads: Arc<ReadBarrier>,
+    live: Arc<LiveMembers>,
+    levels: Arc<Levels>,
     transfers: Transfers,
     members: Arc<MemberChanges>,
     bootstrapper: Arc<Bootstrapper>,
@@ -277,6 +279,16 @@ impl RaftNode {
     /// Makes a learner that has caught up a voter.
     pub async fn promote(&self, node_id: u64, deadline: Instant) -> Result<(), ChangeError> {
         self.groups.members.promote(node_id, deadline).await
+    }
+
+    /// Enables the log commands of this version, if all members support them. No node can be downgraded afterwards.
+    pub async fn finalize(&self, deadline: Instant) -> Result<Finalized, ChangeError> {
+        self.groups.levels.finalize(deadline).await
+    }
+
+    /// The highest level that this node supports.
+    pub(crate) fn level_max(&self) -> Level {
+        self.groups.local.config().level_max
     }
 
     /// Removes a node, alive or dead. Its id is never reused.

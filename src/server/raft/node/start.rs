@@ -28,7 +28,7 @@ use crate::{
         members::MemberChanges,
         network::{LeaderProbe, Network},
         peer_port::{PeerPort, PeerValidator},
-        proposals::{FloorTask, Proposer, ReadBarrier},
+        proposals::{FloorTask, Levels, Proposer, ReadBarrier},
     },
     store::SharedStore,
 };
@@ -138,12 +138,22 @@ impl StartedRaft {
         let (proposer, pass_proposals) =
             Proposer::new(raft(), local(), disk(), leader.clone(), view(), gate);
         let transfers = Transfers::new(raft(), local(), disk(), network(), live.clone(), reason());
+        let reads = Arc::new(reads);
+        let levels = Levels::new(
+            local(),
+            live.clone(),
+            network(),
+            proposer.clone(),
+            reads.clone(),
+            view(),
+        );
+        let levels = Arc::new(levels);
         let members = MemberChanges::new(
             raft(),
             identity,
             network(),
-            liveness(),
-            live,
+            live.clone(),
+            levels.clone(),
             view(),
             membership(),
         );
@@ -173,6 +183,8 @@ impl StartedRaft {
             port,
             proposer,
             reads,
+            live,
+            levels,
             transfers,
             members: Arc::new(members),
             bootstrapper: Arc::new(bootstrapper),
@@ -193,9 +205,9 @@ impl StartedRaft {
         let floor = FloorTask::new(
             raft(),
             local(),
-            liveness(),
-            leader(),
+            groups.live.clone(),
             groups.proposer.clone(),
+            groups.levels.clone(),
             self.view,
             self.floor_gate,
         );

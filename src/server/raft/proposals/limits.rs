@@ -49,9 +49,10 @@ impl ProposalClass {
     pub(super) fn classify(command: &Command, state: Option<&Replica>) -> Self {
         match command {
             // A guard that must retry later has admitted nothing, which is safe.
-            Command::Acquire(_) | Command::RaiseFloor(_) | Command::Admit(_) => {
-                ProposalClass::NewWork
-            }
+            Command::Acquire(_)
+            | Command::RaiseFloor(_)
+            | Command::RaiseLevel(_)
+            | Command::Admit(_) => ProposalClass::NewWork,
             Command::Withdraw(withdraw) if withdraw.how == LeftHow::Withdrawn => {
                 let is_known = state.is_some_and(|state| {
                     let mut withdrawals = withdraw.withdrawals.iter();
@@ -70,6 +71,8 @@ impl ProposalClass {
             | Command::Release(_)
             | Command::Expire(_)
             | Command::Revoke(_)
+            | Command::BeginRevocation(_)
+            | Command::Finish(_)
             | Command::Withdraw(_)
             | Command::Promote(_) => ProposalClass::ExistingWork,
         }

@@ -14,17 +14,21 @@
 //! A command that has entered the queue may be committed even if its caller gives up. So a timeout from then on returns
 //! `ProposeError::Unknown`, and the permit stays with the proposal until Raft has finished with it.
 //!
+//! A command that older nodes cannot apply is refused until the level of the state allows it (`levels`).
+//!
 //! A read writes nothing. But this node may have been deposed without knowing it, so the read waits until a quorum has
 //! answered a heartbeat that was sent after the read began (`read_index`).
 //!
 //! Start with `proposer`.
 
+pub(super) mod levels;
 mod limits;
 pub(super) mod proposer;
 mod queue;
 mod read_index;
 mod token_floor;
 
+pub(super) use levels::Levels;
 pub(super) use proposer::Proposer;
 pub(super) use read_index::ReadBarrier;
 pub(super) use token_floor::{FloorTask, floor_ahead};

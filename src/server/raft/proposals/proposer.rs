@@ -7,7 +7,7 @@ use std::{
 
 use bytes::BufMut;
 use fencepost_core::limits::COMMAND_BYTES_MAX;
-use fencepost_issuer::{Command, LogId, Outcome, codec};
+use fencepost_issuer::{Command, Level, LogId, Outcome, codec};
 use openraft::{
     ServerState,
     async_runtime::watch::WatchReceiver,
@@ -97,6 +97,10 @@ impl Proposer {
         only_in: Option<u64>,
         deadline: Instant,
     ) -> Result<AppliedCommand, ProposeError> {
+        // Most commands need no level, and so no look at the state.
+        if command.level() > Level::INITIAL && command.level() > self.view.level() {
+            return Err(ProposeError::NotFinalized);
+        }
         let class = match command {
             Command::Withdraw(_) => self
                 .view

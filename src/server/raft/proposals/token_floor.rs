@@ -27,12 +27,15 @@ use openraft::{
     errors::{ClientWriteError, ForwardReason},
 };
 
-use super::proposer::{Proposer, QUORUM_POLL_INTERVAL, encode_proposal};
+use super::{
+    levels::{Levels, is_new_cluster},
+    proposer::{Proposer, QUORUM_POLL_INTERVAL, encode_proposal},
+};
 use crate::raft::{
     Leadership, ProposeError, Role, StateView,
     adapter::{FloorGate, Raft},
     identity::LocalNode,
-    liveness::{ClockComparison, CurrentLeader, Liveness},
+    liveness::{ClockComparison, LiveMembers},
 };
 
 /// How many heartbeats a new leader waits for the clocks of nodes that have not answered yet.
@@ -79,9 +82,9 @@ pub(in crate::raft) fn floor_ahead(view: &StateView, local: &LocalNode) -> Durat
 pub(in crate::raft) struct FloorTask {
     raft: Raft,
     local: Arc<LocalNode>,
-    liveness: Arc<Liveness>,
-    leader: Arc<CurrentLeader>,
+    live: Arc<LiveMembers>,
     proposer: Arc<Proposer>,
+    levels: Arc<Levels>,
     view: StateView,
     gate: FloorGate,
 }
@@ -90,25 +93,25 @@ impl FloorTask {
     pub(in crate::raft) fn new(
         raft: Raft,
         local: Arc<LocalNode>,
-        liveness: Arc<Liveness>,
-        leader: Arc<CurrentLeader>,
+        live: Arc<LiveMembers>,
         proposer: Arc<Proposer>,
+        levels: Arc<Levels>,
         view: StateView,
         gate: FloorGate,
     ) -> Self {
         Self {
             raft,
             local,
-            liveness,
-            leader,
+            live,
             proposer,
+            levels,
             view,
             gate,
         }
     }
 
     pub(in crate::raft) async fn run(self) {
-        let mut leadership = self.leader.subscribe();
+        let mut leadership = self.live.leader().subscribe();
         while let Some(term) = Leadership::wait_until_leader(&mut leadership).await {
             let ended = async {
                 let has_ended =
@@ -128,7 +131,7 @@ impl FloorTask {
     async fn lead(&self, term: u64) {
         let (local, floor) = (&self.local, &self.gate);
         let wait_until = local.now() + CLOCK_WAIT_HEARTBEATS * local.timing().heartbeat;
-        let mut is_raised = false;
+        let (mut has_level, mut is_raised) = (false, false);
         let mut majority_time = None;
         let mut next_warning = local.now().into_std();
         loop {
@@ -136,7 +139,7 @@ impl FloorTask {
             // Without replies from a majority, this leader could not commit a token anyway.
             let has_waited =
                 local.now() >= wait_until && (is_raised || clocks.has_majority_reported());
-            let is_first = self.is_new_cluster();
+            let is_first = is_new_cluster(&self.view);
             let is_plausible = clocks.latest_agreeing_us() < CLOCK_MAX_US;
             // A new cluster begins with correct clocks on all nodes: this is the best time to find a wrong one.
             let agrees = clocks.has_majority()
@@ -145,6 +148,11 @@ impl FloorTask {
                 && !(is_first && clocks.has_differences());
             if agrees {
                 floor.set_clock(false, None);
+                // The level precedes the floor, because only a cluster without one counts as new.
+                if is_first && !has_level {
+                    has_level = self.begin_at_newest_level().await;
+                    continue;
+                }
                 if !is_raised {
                     is_raised = self.raise_first(term, &clocks).await;
                 }
@@ -254,16 +262,17 @@ impl FloorTask {
         let metrics = metrics.borrow_watched();
         let voters = metrics.membership_config.voter_ids();
         let others = voters.filter(|id| *id != self.local.node_id());
-        self.liveness.compare_clocks(others)
+        self.live.liveness().compare_clocks(others)
     }
 
-    /// Whether this cluster has neither issued a token nor raised its floor.
-    fn is_new_cluster(&self) -> bool {
-        let has_tokens = self.view.read(|replica| {
-            let machine = replica.machine();
-            machine.last_token().is_some() || machine.floor() > 0
-        });
-        !has_tokens.unwrap_or(false)
+    /// Returns whether the level of a new cluster is decided.
+    async fn begin_at_newest_level(&self) -> bool {
+        let deadline = (self.local.now() + COMMIT_TIMEOUT).into_std();
+        let is_decided = self.levels.begin_at_newest(deadline).await;
+        if !is_decided {
+            tokio::time::sleep(FIRST_CHECK_INTERVAL).await;
+        }
+        is_decided
     }
 
     /// Raises the floor for the first time in this term. Returns whether that is in the log.

@@ -334,6 +334,7 @@ impl Model {
             at_unix_ms: self.now_ms,
             how: how.into(),
             reason: reason.into(),
+            operator: String::new(),
         };
         let index = self.index();
         let record = self.grants.get_mut(&token).unwrap();

@@ -58,7 +58,7 @@ pub(super) fn decide(
     if let Some(max) = limits.max_ttl.filter(|max| ttl > *max) {
         return Decision::Refuse(Excess::Ttl { ttl, max });
     }
-    if grant.is_some_and(|grant| grant.holder == *holder)
+    if grant.is_some_and(|grant| grant.may_be_superseded_by(holder))
         || machine.position(resource, holder).is_some()
     {
         return Decision::Replace { may_queue };
@@ -104,7 +104,7 @@ pub(super) fn excessive_renewals(
     max: Ttl,
     renewals: &[ValidatedRenewal],
 ) -> Vec<(usize, Ttl)> {
-    let excess = |(n, ValidatedRenewal { key, renewal }): (usize, &ValidatedRenewal)| {
+    let excess = |(n, ValidatedRenewal { key, renewal, .. }): (usize, &ValidatedRenewal)| {
         let (ttl, grant) = (renewal.ttl?, machine.grant(key.token)?);
         let is_own = grant.resource == key.resource && grant.holder == key.holder;
         // Not `grant.lease()`, which is shorter until a grant from the queue is claimed.

@@ -16,7 +16,7 @@ use crate::clock;
 
 pub(in crate::api) use acquire::Acquire;
 pub(in crate::api) use read::{Inspect, List};
-pub(super) use read::{grant_message, list_page};
+pub(super) use read::{grant_message, list_page, revocation_message};
 pub(in crate::api) use release::Release;
 pub(in crate::api) use renew::Renew;
 pub(in crate::api) use withdraw::Withdraw;

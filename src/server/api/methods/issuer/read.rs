@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use fencepost_core::grant::{GrantStage, Revocation};
 use fencepost_core::resource::ResourceName;
 use fencepost_issuer::{LiveGrant, Replica};
 use fencepost_proto::{failure::Failure, v1};
@@ -123,5 +124,17 @@ pub(in crate::api) fn grant_message(holding: LiveGrant<'_>) -> v1::Grant {
         renewals: grant.renewals,
         granted_at_unix_ms: grant.granted_at_ms,
         expires_at_unix_ms: grant.expires_at_ms,
+        revocation: (grant.stage == GrantStage::RevocationPending)
+            .then(|| revocation_message(holding.revocation)),
+        finished: grant.stage == GrantStage::Finished,
+    }
+}
+
+pub(in crate::api) fn revocation_message(revocation: Option<&Revocation>) -> v1::Revocation {
+    let reason = revocation.and_then(|it| it.reason.as_ref());
+    let operator = revocation.and_then(|it| it.operator.as_ref());
+    v1::Revocation {
+        reason: reason.map(ToString::to_string).unwrap_or_default(),
+        operator: operator.map(ToString::to_string).unwrap_or_default(),
     }
 }

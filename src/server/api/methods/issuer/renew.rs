@@ -3,19 +3,21 @@
 use std::time::Instant;
 
 use fencepost_core::token::TokenValue;
-use fencepost_issuer::{RenewOutcome, Renewal, Replica};
+use fencepost_issuer::{Command, Finish, Outcome, RenewOutcome, Renewal, Replica};
 use fencepost_proto::{
     failure::Failure,
     v1::{self, renew_outcome::Outcome as Wire},
 };
+use futures_util::future::join_all;
 
 use crate::api::{
     base::{
         CallError, Priority,
         validate::{self, ValidatedRenewal},
     },
-    methods::{Backend, Execution, Method},
+    methods::{Backend, Execution, Method, propose::outcome_mismatch},
 };
+use crate::clock;
 
 use super::{ended_message, grant_state::GrantState};
 
@@ -67,31 +69,66 @@ impl Backend {
     ) -> Result<v1::RenewResponse, CallError> {
         let keys: Vec<_> = validated.iter().map(|validated| &validated.key).collect();
         let states = self.check_grants(&keys, deadline).await?;
-        let live = validated
-            .iter()
-            .zip(&states)
-            .filter(|(_, state)| **state == GrantState::Live)
-            .map(|(validated, _)| validated.renewal)
-            .collect::<Vec<_>>();
-        let applied = if live.is_empty() {
-            Vec::new()
-        } else {
-            let has_claim = self.has_claim(&live);
-            self.renewals.renew(live, has_claim, deadline).await?
+        // Before the cluster is finalized, a last renewal is an ordinary one.
+        let can_finish = validated.iter().any(|one| one.is_finished) && self.has_grant_stages();
+        let is_last = |one: &ValidatedRenewal| one.is_finished && can_finish;
+        let live = |last: bool| -> Vec<_> {
+            let items = validated.iter().zip(&states);
+            let items =
+                items.filter(|(one, state)| **state == GrantState::Live && is_last(one) == last);
+            items.map(|(one, _)| one.renewal).collect()
         };
-        let mut applied = applied.into_iter();
-        let outcomes = validated.iter().zip(states).map(|(validated, state)| {
-            let outcome = match state {
-                GrantState::Live => applied.next().unwrap_or(RenewOutcome::Unknown),
+        let ordinary = live(false);
+        let mut renewed = if ordinary.is_empty() {
+            Vec::new().into_iter()
+        } else {
+            let has_claim = self.has_claim(&ordinary);
+            self.renewals
+                .renew(ordinary, has_claim, deadline)
+                .await?
+                .into_iter()
+        };
+        let mut finished = match can_finish {
+            true => Box::pin(self.finish(live(true), deadline))
+                .await?
+                .into_iter(),
+            false => Vec::new().into_iter(),
+        };
+        let outcomes = validated.iter().zip(&states).map(|(one, state)| {
+            let outcome = match *state {
+                GrantState::Live if is_last(one) => {
+                    finished.next().unwrap_or(RenewOutcome::Unknown)
+                }
+                GrantState::Live => renewed.next().unwrap_or(RenewOutcome::Unknown),
                 GrantState::Ended(how) => RenewOutcome::Ended { how },
                 GrantState::Unknown => RenewOutcome::Unknown,
             };
-            self.renew_outcome(validated.key.token, outcome)
+            self.renew_outcome(one.key.token, outcome)
         });
         Ok(v1::RenewResponse {
             outcomes: outcomes.collect(),
             header: Some(self.node.current_header()),
         })
+    }
+
+    /// Proposes each last renewal as an entry, because it may pass its lock on.
+    async fn finish(
+        &self,
+        renewals: Vec<Renewal>,
+        deadline: Instant,
+    ) -> Result<Vec<RenewOutcome>, CallError> {
+        let proposals = renewals.into_iter().map(async |renewal| {
+            let stamped_at_ms = clock::wall_ms();
+            let command = Command::Finish(Finish {
+                renewal,
+                stamped_at_ms,
+            });
+            match self.proposer.propose(&command, deadline).await?.outcome {
+                Outcome::Finish(outcome) => Ok(outcome),
+                other => Err(outcome_mismatch(&other)),
+            }
+        });
+        join_all(proposals).await.into_iter().collect()
     }
 
     /// Returns whether one of the renewals is the first of a grant from the queue.

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use fencepost_core::{grant::Grant, resource::ResourceName};
+use fencepost_core::resource::ResourceName;
 use fencepost_issuer::Replica;
 use fencepost_proto::{
     failure::{Failure, Reason},
@@ -12,7 +12,10 @@ use fencepost_proto::{
 use crate::{
     api::{
         base::{CallError, validate},
-        methods::{Backend, Execution, Method},
+        methods::{
+            Backend, Execution, Method,
+            issuer::{grant_message, revocation_message},
+        },
     },
     clock,
     history::{GrantSearch, GrantStart, PastGrant},
@@ -65,7 +68,8 @@ impl Method for History {
         wanted: &ValidatedHistory,
         Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
-        let look = |replica: &Replica, _| replica.machine().inspect(&wanted.resource).cloned();
+        let look =
+            |replica: &Replica, now| replica.live_grant(&wanted.resource, now).map(grant_message);
         let (header, live) = backend.node.read_current(deadline, look).await?;
         wait_for_events(backend, header.applied_index, deadline).await?;
         let mut grants = Vec::new();
@@ -73,10 +77,11 @@ impl Method for History {
             (Some(index), _) => index,
             (None, None) => header.applied_index,
             (None, Some(live)) => {
-                if live.granted_at_ms <= wanted.until_ms {
-                    grants.push(live_record(&live));
+                let index = live.token.map_or(0, |token| token.index);
+                if live.granted_at_unix_ms <= wanted.until_ms {
+                    grants.push(live_record(live));
                 }
-                live.token.index()
+                index
             }
         };
         let next = search(backend, wanted, index, &mut grants).await;
@@ -132,17 +137,18 @@ async fn search(
     Some(index)
 }
 
-fn live_record(grant: &Grant) -> v1::GrantRecord {
+fn live_record(grant: v1::Grant) -> v1::GrantRecord {
     v1::GrantRecord {
-        holder: grant.holder.to_string(),
-        token: Some(grant.token.into()),
-        start: Some(Start::GrantedAtUnixMs(grant.granted_at_ms)),
+        holder: grant.holder,
+        token: grant.token,
+        start: Some(Start::GrantedAtUnixMs(grant.granted_at_unix_ms)),
         end: None,
+        pending_revocation: grant.revocation,
     }
 }
 
 fn past_record(grant: PastGrant) -> v1::GrantRecord {
-    let reason = grant.reason.as_ref().map(ToString::to_string);
+    let v1::Revocation { reason, operator } = revocation_message(grant.revocation.as_deref());
     v1::GrantRecord {
         holder: grant.holder.to_string(),
         token: Some(grant.token.into()),
@@ -153,7 +159,9 @@ fn past_record(grant: PastGrant) -> v1::GrantRecord {
         end: Some(v1::GrantEnd {
             at_unix_ms: grant.ended_at_ms,
             how: v1::EndedHow::from(grant.how).into(),
-            reason: reason.unwrap_or_default(),
+            reason,
+            operator,
         }),
+        pending_revocation: None,
     }
 }

@@ -1,6 +1,10 @@
 //! Decides from the state whether a resume may be proposed.
 
-use fencepost_core::{grant::EndedHow, resource::Holder, token::Token};
+use fencepost_core::{
+    grant::{EndedHow, GrantStage},
+    resource::Holder,
+    token::Token,
+};
 use fencepost_issuer::{Machine, RequestStatus};
 
 use super::{ValidatedResume, older_grants};
@@ -25,8 +29,10 @@ pub(super) fn check(
 ) -> Result<(), Answer> {
     let ValidatedResume { acquire, token, .. } = resume;
     let ticket = machine.grant(*token);
-    let ticket = ticket.filter(|grant| grant.resource == acquire.resource);
-    let refused = || Answer::Refused(machine.how_ended(*token));
+    let ticket = ticket.filter(|grant| {
+        grant.resource == acquire.resource && grant.stage != GrantStage::RevocationPending
+    });
+    let refused = || Answer::Refused(machine.how_lost(*token));
     match (machine.request_status(&acquire.request), ticket) {
         (RequestStatus::Unknown, Some(grant)) if grant.holder == acquire.holder => {
             match older_grants::is_withdrawn(machine, caller, resume) {

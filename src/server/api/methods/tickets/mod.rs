@@ -11,7 +11,7 @@
 //!    cluster forgot it on the way.
 //!
 //! The ticket can still be released, expire or be revoked between the check and the entry. The request then acts like
-//! any Acquire of its holder, and is still the only one for this ticket.
+//! any Acquire of its holder, and is still the only one for this ticket. A pending revocation refuses it.
 
 mod check;
 mod older_grants;
@@ -187,12 +187,12 @@ impl Backend {
                 ..
             } => Wire::Granted(self.new_grant(token, lease, false, stamped_at_ms)),
             AcquireOutcome::Left { how } => left(how),
-            // The ticket has ended since the check.
+            // The ticket has ended since the check, or its revocation has begun.
             AcquireOutcome::Held { .. }
             | AcquireOutcome::TooManyGrants { .. }
             | AcquireOutcome::TooManyBytes { .. }
             | AcquireOutcome::TooManyGrantsOfHolder { .. } => {
-                let how = |replica: &Replica| replica.machine().how_ended(resume.token);
+                let how = |replica: &Replica| replica.machine().how_lost(resume.token);
                 self.refuse_ticket(self.node.read_applied(how).flatten())
             }
             // An Acquire with the same id has come first, and may have ended the ticket.

@@ -5,15 +5,20 @@ use fencepost_core::{
     resource::{Holder, ResourceName},
 };
 use fencepost_issuer::Event;
-use fencepost_proto::v1::{WatchEvent, WatchEventKind};
+use fencepost_proto::v1::{Revocation, WatchEvent, WatchEventKind};
+
+use crate::api::methods::issuer::revocation_message;
 
 /// Returns `None` for events that a watch does not report.
 pub(super) fn to_message(event: &Event, at_unix_ms: u64) -> Option<WatchEvent> {
+    let Revocation { reason, operator } = revocation_message(event.revocation());
     let about = |kind: WatchEventKind, resource: &ResourceName, holder: &Holder| WatchEvent {
         kind: kind.into(),
         resource: resource.to_string(),
         holder: holder.to_string(),
         at_unix_ms,
+        reason,
+        operator,
         ..WatchEvent::default()
     };
     Some(match event {
@@ -46,12 +51,19 @@ pub(super) fn to_message(event: &Event, at_unix_ms: u64) -> Option<WatchEvent> {
             holder,
             token,
             how,
-            reason,
             ..
         } => WatchEvent {
             token: Some((*token).into()),
-            reason: reason.as_ref().map(ToString::to_string).unwrap_or_default(),
             ..about(ended_kind(*how), resource, holder)
+        },
+        Event::RevocationPending {
+            resource,
+            holder,
+            token,
+            ..
+        } => WatchEvent {
+            token: Some((*token).into()),
+            ..about(WatchEventKind::RevocationPending, resource, holder)
         },
         Event::Queued {
             resource,

@@ -43,6 +43,7 @@ pub(super) fn watch(request: &v1::WatchRequest) -> Result<ValidatedWatch, Failur
         filter: Filter {
             name,
             renewals: request.renewals,
+            pending_revocations: request.pending_revocations,
         },
         after: request.after.as_ref().map(cursor).transpose()?,
         progress: progress(request.progress_ms)?,

@@ -22,8 +22,8 @@ use crate::{
         methods::{
             Declared, Method,
             cluster::{
-                AddNode, FormCluster, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke,
-                TransferLeader, UpdateNode,
+                AddNode, BeginRevocation, Finalize, FormCluster, Promote, RaiseFloor, RemoveNode,
+                ReplaceNode, Revoke, TransferLeader, UpdateNode,
             },
             guard::{Admit, HighWater, Report},
             issuer::{Acquire, Inspect, List, Release, Renew, Withdraw},
@@ -155,6 +155,8 @@ services! {
     Cluster {
         on_leader {
             Revoke => revoke(RevokeRequest) -> RevokeResponse,
+            BeginRevocation => begin_revocation(BeginRevocationRequest) -> BeginRevocationResponse,
+            Finalize => finalize(FinalizeRequest) -> FinalizeResponse,
             RaiseFloor => raise_floor(RaiseFloorRequest) -> RaiseFloorResponse,
             AddNode => add_node(AddNodeRequest) -> AddNodeResponse,
             Promote => promote(PromoteRequest) -> PromoteResponse,

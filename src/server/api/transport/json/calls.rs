@@ -87,6 +87,7 @@ impl Call<'_> {
             holder: request.holder,
             token: present(granted.token)?.value,
             ttl_ms: 0,
+            finished: false,
         };
         if granted.after_wait && self.origin.has_input_ended() {
             return Err(count(self.api, caller_left()));
@@ -105,6 +106,7 @@ impl Call<'_> {
             holder: request.holder,
             token: present(granted.token)?.value,
             ttl_ms: 0,
+            finished: false,
         };
         self.confirm(grant, &granted, request.ttl_ms).await
     }

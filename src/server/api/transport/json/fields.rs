@@ -227,6 +227,7 @@ fn lease(resource: String, mut fields: Fields, api: &Api) -> Result<v1::RenewIte
         holder,
         token: fields.token()?,
         ttl_ms: 0,
+        finished: false,
     })
 }
 

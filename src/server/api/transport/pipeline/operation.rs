@@ -34,7 +34,7 @@ const ITEMS_PER_OPERATION: usize = 4;
 
 const OPERATION_BYTES: usize = 4 << 10;
 
-/// The memory for one listed grant with the longest names.
+/// The memory for one listed grant with the longest names. Only an operator can add to it, with the reason of a revocation.
 const GRANT_BYTES: usize = 1 << 10;
 
 /// The memory for a response in addition to its content.

@@ -54,7 +54,7 @@ impl MemberChanges {
         let view = self.live.recent_view()?;
         let record = view.members.nodes.get(&node_id);
         let record = record.ok_or(ChangeError::NoSuchNode(node_id))?;
-        if self.liveness.contact(self.local.now().into_std()) == ClusterContact::NoQuorum {
+        if self.live.liveness().contact(self.local.now().into_std()) == ClusterContact::NoQuorum {
             let what = "a majority of the nodes (if it is lost, see \"Lost disks\" in docs/repairing-a-cluster.md)";
             return Ok(Replacement::WaitingFor(what.to_owned()));
         }
@@ -120,7 +120,7 @@ impl MemberChanges {
                 members: &view.members,
                 alive: &view.alive,
                 can_vote: ids.filter(|id| view.check_can_vote(*id).is_ok()).collect(),
-                silences: self.liveness.silences_towards_all_leaders(reported),
+                silences: self.live.liveness().silences_towards_all_leaders(reported),
                 silence_min: silence_min(),
                 used_ids: &self.membership().used_ids,
                 issuer: self.local.config().issuer.as_str(),
@@ -133,6 +133,18 @@ impl MemberChanges {
             None => return Ok(Progress::Idle),
             Some(Err(what)) => return Ok(Progress::Waiting(what)),
             Some(Ok(step)) => step,
+        };
+        let _level = match &step {
+            Step::AddLearner { record, .. } => {
+                let address = &record.peer_address;
+                let level_max = answers[address].level_max;
+                Some(
+                    self.levels
+                        .check_new_member(address, level_max, deadline)
+                        .await?,
+                )
+            }
+            Step::Remove(_) | Step::Promote(_) => None,
         };
         let with_step = |view: &LeaderView| {
             if next_step(view) != Some(Ok(step.clone())) {

@@ -220,6 +220,7 @@ mod tests {
         /// Lets a blank node answer at an address.
         fn answer(&mut self, id: u64, address: u64) -> &mut PeerIntroduction {
             let peer = PeerIntroduction {
+                level_max: fencepost_issuer::Level::NEWEST,
                 node_id: id,
                 instance: InstanceId::new(id.into()),
                 secret_hash: [0; 32],

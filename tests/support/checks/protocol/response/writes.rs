@@ -227,7 +227,9 @@ impl View<'_> {
             "the grant is still live",
         )?;
         let expected = match self.ended_by_value(sent.token) {
-            Some(ended) if ended.how() == EndedHow::Revoked => Outcome::Revoked(v1::Revoked {}),
+            Some(ended) if ended.how() == EndedHow::Revoked => {
+                Outcome::Revoked(v1::Revoked::default())
+            }
             Some(ended) => Outcome::Ended(ended),
             None => Outcome::Unknown(v1::Unknown {}),
         };

@@ -1,67 +1,19 @@
-//! `Cluster.Revoke` and `Cluster.RaiseFloor`.
+//! `Cluster.RaiseFloor`.
 
 use std::time::Duration;
 
 use fencepost_core::limits::FLOOR_MAX;
-use fencepost_issuer::{Command, Outcome, RaiseFloorOutcome, RevokeOutcome};
-use fencepost_proto::{
-    failure::{Failure, Reason},
-    v1::{self, revoke_response::Outcome as Revoked},
-};
+use fencepost_issuer::{Command, Outcome, RaiseFloorOutcome};
+use fencepost_proto::{failure::Failure, v1};
 
 use crate::{
     api::{
-        base::{CallError, Priority, validate},
-        methods::{Backend, Execution, Method, issuer::ended_message, propose::outcome_mismatch},
+        base::{CallError, Priority},
+        methods::{Backend, Execution, Method, propose::outcome_mismatch},
     },
     clock,
     raft::Role,
 };
-
-#[derive(Debug)]
-pub(in crate::api) struct Revoke;
-
-impl Method for Revoke {
-    const PRIORITY: Priority = Priority::High;
-    type Request = v1::RevokeRequest;
-    type Response = v1::RevokeResponse;
-    type Validated = fencepost_issuer::Revoke;
-
-    fn validate(request: &Self::Request) -> Result<Self::Validated, Failure> {
-        validate::revoke(request)
-    }
-
-    async fn execute(
-        backend: &Backend,
-        validated: &Self::Validated,
-        Execution { deadline, .. }: Execution<'_>,
-    ) -> Result<Self::Response, CallError> {
-        let command = Command::Revoke(fencepost_issuer::Revoke {
-            stamped_at_ms: clock::wall_ms(),
-            ..validated.clone()
-        });
-        let committed = backend.proposer.propose(&command, deadline).await?;
-        let Outcome::Revoke(outcome) = committed.outcome else {
-            return Err(outcome_mismatch(&committed.outcome));
-        };
-        let outcome = match outcome {
-            RevokeOutcome::Revoked => Revoked::Revoked(v1::Revoked {}),
-            RevokeOutcome::Ended { how } => Revoked::Ended(ended_message(validated.token, how)),
-            RevokeOutcome::Unknown => Revoked::Unknown(v1::Unknown {}),
-            RevokeOutcome::OtherResource => {
-                let message = format!(
-                    "token {} belongs to a grant of another resource: nothing was revoked",
-                    validated.token
-                );
-                return Err(Failure::new(Reason::Refused, message).into());
-            }
-        };
-        Ok(v1::RevokeResponse {
-            header: Some(backend.node.header(committed.at.index)),
-            outcome: Some(outcome),
-        })
-    }
-}
 
 #[derive(Debug)]
 pub(in crate::api) struct RaiseFloor;
