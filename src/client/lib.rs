@@ -104,7 +104,7 @@ pub use base::events::{Event, EventKind, NotAcquiredReason};
 pub use base::loss_reason::LossReason;
 pub use base::outcome::{
     AcquireOutcome, AcquiredGrant, EndedGrant, HeldBy, Inspection, LiveGrant, ReleaseOutcome,
-    RenewOutcome, Renewal, RevokeOutcome, WithdrawOutcome,
+    RenewOutcome, Renewal, Revocation, RevokeOutcome, WithdrawOutcome,
 };
 pub use base::request::{AcquireRequest, RequestKey, RequestKeyError};
 pub use base::settings::{Options, SettingsError};

@@ -9,7 +9,7 @@ use fencepost_proto::{convert, v1};
 
 use super::status::{Leader, Member, NodeStatus, Role};
 use crate::base::cursor::Cursor;
-use crate::base::outcome::{EndedGrant, HeldBy, Inspection, LiveGrant};
+use crate::base::outcome::{EndedGrant, HeldBy, Inspection, LiveGrant, Revocation};
 
 /// A part of a response that is not valid; the text names it.
 #[derive(Debug)]
@@ -73,7 +73,17 @@ pub(crate) fn grant(wire: v1::Grant) -> Result<LiveGrant, DecodeError> {
         renewals: wire.renewals,
         granted_at_unix_ms: wire.granted_at_unix_ms,
         expires_at_unix_ms: wire.expires_at_unix_ms,
+        revocation: wire.revocation.map(revocation),
+        is_finished: wire.finished,
     })
+}
+
+pub(crate) fn revocation(wire: v1::Revocation) -> Revocation {
+    let given = |text: String| Some(text).filter(|text| !text.is_empty());
+    Revocation {
+        reason: given(wire.reason),
+        operator: given(wire.operator),
+    }
 }
 
 pub(super) fn member(wire: v1::Member) -> Member {

@@ -29,13 +29,40 @@ impl Client {
         self.renew_with(self.attempts::<Renew>(), renewals).await
     }
 
+    /// Renews a grant whose work has ended for good, so that its lease only keeps the work from running again too soon.
+    /// The lock then does not count as stuck, and a revocation ends it at once. A hold with
+    /// [`at_least`](crate::Hold::at_least) does this by itself.
+    ///
+    /// # Errors
+    ///
+    /// As for [`renew`](Self::renew).
+    pub async fn renew_finished(&self, renewal: &Renewal) -> Result<RenewOutcome, Error> {
+        let items = vec![v1::RenewItem {
+            finished: true,
+            ..renew_item(renewal)
+        }];
+        let (attempts, renewals) = (self.attempts::<Renew>(), std::slice::from_ref(renewal));
+        let outcomes = self.send_renewals(attempts, renewals, v1::RenewRequest { items });
+        Ok(outcomes.await?.remove(0))
+    }
+
     pub(crate) async fn renew_with(
+        &self,
+        attempts: Attempts,
+        renewals: &[Renewal],
+    ) -> Result<Vec<RenewOutcome>, Error> {
+        self.send_renewals(attempts, renewals, renew_request(renewals))
+            .await
+    }
+
+    async fn send_renewals(
         &self,
         mut attempts: Attempts,
         renewals: &[Renewal],
+        request: v1::RenewRequest,
     ) -> Result<Vec<RenewOutcome>, Error> {
         self.renewer.record_ttls(self.now(), renewals);
-        let request = |_| renew_request(renewals);
+        let request = |_| request.clone();
         let answer = self.state.call::<Renew>(&mut attempts, request).await?;
         let mut outcomes = self.decode_renewals(&attempts, renewals, answer)?;
         self.renewer
@@ -70,11 +97,13 @@ impl Client {
     ) -> Result<RenewOutcome, Error> {
         let attempts = self.state.attempts_for::<Renew>(timeout);
         let mut attempts = attempts.with_lane(Some(Lane::Cleanup));
+        let finished = self.state.cleanup.minimum_holds.is_finished(grant.token);
         let request = |now| {
             let rest = u64::try_from(end.since(now).as_nanos().div_ceil(1_000_000));
             let ttl_ms = rest.unwrap_or(u64::MAX).clamp(TTL_MS_MIN, TTL_MS_MAX);
             let items = vec![v1::RenewItem {
                 ttl_ms,
+                finished,
                 ..renew_item(grant)
             }];
             v1::RenewRequest { items }
@@ -168,6 +197,7 @@ fn renew_item(renewal: &Renewal) -> v1::RenewItem {
         holder: renewal.holder.to_string(),
         token: renewal.token.get(),
         ttl_ms: renewal.ttl.map_or(0, Ttl::as_ms),
+        finished: false,
     }
 }
 

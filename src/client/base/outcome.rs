@@ -221,4 +221,17 @@ pub struct LiveGrant {
     pub granted_at_unix_ms: u64,
     /// When the lease expires unless it is renewed, in the same unit. For display only.
     pub expires_at_unix_ms: u64,
+    /// Set while a revocation is pending: the grant ends when its holder releases it, or with its lease.
+    pub revocation: Option<Revocation>,
+    /// Whether the work has ended, so that only a minimum hold remains.
+    pub is_finished: bool,
+}
+
+/// Who has revoked a grant, and why.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Revocation {
+    /// The operator's reason, if given.
+    pub reason: Option<String>,
+    /// The operator's name in the access file, if the cluster has one.
+    pub operator: Option<String>,
 }

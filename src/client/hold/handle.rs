@@ -335,6 +335,8 @@ impl HeldLock {
         if self.check().is_ok() {
             self.lease.mark_lost(LossReason::Released);
         }
+        let minimum_holds = &self.client.state.cleanup.minimum_holds;
+        minimum_holds.mark_finished(self.token().value());
         let job = Job {
             timeout: Some(self.client.timeout),
             caller,
@@ -374,12 +376,15 @@ impl Drop for HeldLock {
             self.mark_failed();
         }
         let (was_kept, runtime) = self.client.renewer.remove(self.id);
-        // After any other loss, the grant has ended, or the background task has released it.
-        let is_orphaned = || {
-            self.check()
-                .is_err_and(|lost| lost.reason == LossReason::RuntimeStopped)
+        // A revoked grant waits for this release. After any other loss, the grant has ended, or the background task has
+        // released it.
+        let may_be_live = |lost: LockLost| {
+            matches!(
+                lost.reason,
+                LossReason::RuntimeStopped | LossReason::Ended(EndedHow::Revoked)
+            )
         };
-        if was_kept || is_orphaned() {
+        if was_kept || self.check().is_err_and(may_be_live) {
             self.start_release(None, runtime.as_ref());
         }
     }

@@ -34,6 +34,7 @@ impl<'a> SlotWatch<'a> {
                 index: after.index,
             }),
             renewals: false,
+            pending_revocations: true,
             progress_ms: u32::try_from(PROGRESS_INTERVAL.as_millis()).unwrap_or(0),
         };
         let address = state.view().router.next(&[], state.clock.now());

@@ -16,9 +16,8 @@ use crate::text::duration;
 /// Releases the resource immediately. Fails if it has been taken away, because that may have happened during the command.
 pub(super) async fn release(held: HeldLock) -> CommandResult {
     let (resource, remaining) = (held.resource().clone(), held.remaining());
-    // After the end of the lease there is nothing to release.
     if let Err(lost) = held.check() {
-        return check_eviction(&resource, lost.reason());
+        return after_loss(held, lost.reason()).await;
     }
     let Ok(Err(error)) = tokio::time::timeout(remaining, held.release()).await else {
         return Ok(());
@@ -40,32 +39,41 @@ pub(super) async fn release_after(
     client: &Client,
     held: HeldLock,
 ) -> CommandResult {
-    // Dropping the handle would release it, also after a loss, or if a signal cancels this future.
-    let held = ManuallyDrop::new(held);
     if let Err(lost) = held.check() {
-        return check_eviction(held.resource(), lost.reason());
+        return after_loss(held, lost.reason()).await;
     }
+    // Dropping the handle would release it, also if a signal cancels this future.
+    let held = ManuallyDrop::new(held);
     let rest_ms = u64::try_from(rest.as_millis()).unwrap_or(u64::MAX);
     let renewal = Renewal {
         ttl: Ttl::from_ms(rest_ms.clamp(TTL_MS_MIN, TTL_MS_MAX)).ok(),
         ..held.grant().renewal()
     };
     let remaining = held.remaining();
-    let renewals = [renewal];
-    match tokio::time::timeout(remaining, client.renew(&renewals)).await {
-        Ok(Ok(outcomes)) => {
-            if let [RenewOutcome::Ended(ended)] = outcomes[..] {
-                return check_eviction(held.resource(), LossReason::Ended(ended.how));
-            }
+    match tokio::time::timeout(remaining, client.renew_finished(&renewal)).await {
+        Ok(Ok(RenewOutcome::Ended(ended))) => {
+            return check_eviction(held.resource(), LossReason::Ended(ended.how));
         }
         Ok(Err(error)) => print_notice(&format!(
             "{} stays locked for up to {}, because its lease could not be shortened: {error}",
             held.resource(),
             duration::human(remaining)
         )),
-        Err(_) => {}
+        Ok(Ok(_)) | Err(_) => {}
     }
     Ok(())
+}
+
+/// Only a revoked grant waits for a release. After any other loss, the lease has ended.
+async fn after_loss(held: HeldLock, reason: LossReason) -> CommandResult {
+    let result = check_eviction(held.resource(), reason);
+    if reason == LossReason::Ended(EndedHow::Revoked) {
+        // It returns the loss, whatever the cluster answers.
+        let _lost = held.release().await;
+    } else {
+        leave(held);
+    }
+    result
 }
 
 /// An expiry is no failure, because the command has ended within its lease.

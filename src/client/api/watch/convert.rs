@@ -9,7 +9,7 @@ use fencepost_proto::convert;
 use fencepost_proto::v1::{self, WatchEventKind as Kind};
 
 use super::event::{Change, EventBatch, WatchEvent};
-use crate::api::convert::{DecodeError, required};
+use crate::api::convert::{DecodeError, required, revocation};
 use crate::base::cursor::Cursor;
 
 pub(super) fn cursor(wire: v1::Cursor) -> Result<Cursor, DecodeError> {
@@ -53,6 +53,13 @@ fn event(wire: v1::WatchEvent) -> Result<WatchEvent, DecodeError> {
         Kind::Expired => ended(EndedHow::Expired, wire.reason)?,
         Kind::Revoked => ended(EndedHow::Revoked, wire.reason)?,
         Kind::Superseded => ended(EndedHow::Superseded, wire.reason)?,
+        Kind::RevocationPending => Change::RevocationPending {
+            token: convert::token(token)?,
+            revocation: revocation(v1::Revocation {
+                reason: wire.reason,
+                operator: wire.operator,
+            }),
+        },
         Kind::Queued => Change::Queued {
             position: wire.position,
         },

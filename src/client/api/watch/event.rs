@@ -7,6 +7,7 @@ use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::Token;
 
 use crate::base::cursor::Cursor;
+use crate::base::outcome::Revocation;
 
 /// What to watch, and from which position.
 #[derive(Debug, Clone)]
@@ -14,6 +15,7 @@ pub struct WatchOptions {
     pub(super) target: WatchTarget,
     pub(super) after: Option<Cursor>,
     pub(super) renewals: bool,
+    pub(super) pending_revocations: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -75,6 +77,14 @@ pub enum Change {
         /// The reason that the operator gave for a revocation, if any.
         reason: Option<String>,
     },
+    /// An operator has revoked the grant. It is live until its holder has stopped, and then ends as revoked. Only
+    /// reported if [requested](WatchOptions::pending_revocations).
+    RevocationPending {
+        /// The token of the grant.
+        token: Token,
+        /// Who has revoked it, and why.
+        revocation: Revocation,
+    },
     /// A request joined the queue.
     Queued {
         /// Its position in the queue, from 1.
@@ -106,6 +116,7 @@ impl WatchOptions {
             target,
             after: None,
             renewals: false,
+            pending_revocations: false,
         }
     }
 
@@ -123,6 +134,13 @@ impl WatchOptions {
         self.renewals = renewals;
         self
     }
+
+    /// Also reports when a revocation begins, and not only when it has ended the grant. The default is false.
+    #[must_use]
+    pub fn pending_revocations(mut self, pending_revocations: bool) -> Self {
+        self.pending_revocations = pending_revocations;
+        self
+    }
 }
 
 impl Change {
@@ -133,6 +151,7 @@ impl Change {
             Self::Granted { .. } => "granted",
             Self::Renewed { .. } => "renewed",
             Self::Ended { how, .. } => how.as_str(),
+            Self::RevocationPending { .. } => "revocation_pending",
             Self::Queued { .. } => "queued",
             Self::LeftQueue { how } => match how {
                 LeftHow::Withdrawn => "withdrawn",
@@ -150,6 +169,7 @@ impl Change {
         match self {
             Self::Granted { token, .. }
             | Self::Renewed { token, .. }
+            | Self::RevocationPending { token, .. }
             | Self::Ended { token, .. } => Some(*token),
             Self::Queued { .. } | Self::LeftQueue { .. } => None,
         }

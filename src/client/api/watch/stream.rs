@@ -33,6 +33,7 @@ pub(super) struct Watcher {
     state: Arc<ClientState>,
     target: WatchTarget,
     renewals: bool,
+    pending_revocations: bool,
     /// The position up to which all events were returned. `None` starts the watch now.
     cursor: Option<Cursor>,
     has_started: bool,
@@ -62,6 +63,7 @@ impl Watcher {
             state,
             target: options.target,
             renewals: options.renewals,
+            pending_revocations: options.pending_revocations,
             cursor: options.after,
             has_started: false,
             open: None,
@@ -275,6 +277,7 @@ impl Watcher {
                 index: cursor.index,
             }),
             renewals: self.renewals,
+            pending_revocations: self.pending_revocations,
             progress_ms: u32::try_from(PROGRESS_INTERVAL.as_millis()).unwrap_or(0),
         }
     }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use fencepost_core::grant::EndedHow;
 use fencepost_core::token::TokenValue;
 use futures_util::FutureExt as _;
 
@@ -101,11 +102,17 @@ fn apply_events(batch: EventBatch, start: Cursor, lock: &HeldLock, earlier: &mut
         return;
     }
     for event in batch.events {
-        if let Change::Ended { token, how, .. } = event.change {
-            earlier.retain(|grant| grant.token != token);
-            if token == lock.token() {
-                lock.lease.mark_lost(LossReason::Ended(how));
+        let (token, how) = match event.change {
+            Change::Ended { token, how, .. } => {
+                earlier.retain(|grant| grant.token != token);
+                (token, how)
             }
+            // An earlier holder may still work, but this one must not begin.
+            Change::RevocationPending { token, .. } => (token, EndedHow::Revoked),
+            _ => continue,
+        };
+        if token == lock.token() {
+            lock.lease.mark_lost(LossReason::Ended(how));
         }
     }
 }

@@ -44,6 +44,7 @@ struct Ends {
 struct End {
     at: BootInstant,
     keep_after_failure: bool,
+    is_finished: bool,
 }
 
 impl MinimumHolds {
@@ -54,6 +55,7 @@ impl MinimumHolds {
         let end = End {
             at: now.plus(at_least.as_duration()),
             keep_after_failure: minimum.keep_after_failure,
+            is_finished: false,
         };
         let mut ends = self.ends();
         ends.by_token.insert(token, end);
@@ -72,6 +74,20 @@ impl MinimumHolds {
         {
             by_token.remove(&token);
         }
+    }
+
+    /// Records that the holder has given its lock up. The client also ends a hold whose lease has expired under its work.
+    pub(crate) fn mark_finished(&self, token: TokenValue) {
+        if let Some(end) = self.ends().by_token.get_mut(&token) {
+            end.is_finished = true;
+        }
+    }
+
+    pub(crate) fn is_finished(&self, token: TokenValue) -> bool {
+        self.ends()
+            .by_token
+            .get(&token)
+            .is_some_and(|end| end.is_finished)
     }
 
     /// When the minimum hold of a grant ends; `None` if it has none, or if that is over.
