@@ -134,6 +134,9 @@ fn assert_continues(cluster: &RecordedCluster) {
             assert_kept(old, &status[field], &["matched_index", "last_contact_ms"]);
         }
         assert_same_history(cluster);
+        // The second round opens the same data at the newest level.
+        let finalized = shell.json("cluster finalize");
+        assert_eq!(finalized["already"], resource == "today/2", "{finalized}");
 
         let token = number(&shell.json(&format!("acquire {resource} --ttl 1h"))["token"]);
         assert!(token > last_token, "{token} after {last_token}");

@@ -24,7 +24,7 @@ pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
 }
 
 /// What the random commands must cause, each at least 500 times at the full size.
-const EXPECTED: [&str; 44] = [
+const EXPECTED: [&str; 49] = [
     "outcome granted",
     "outcome held",
     "outcome ended",
@@ -69,6 +69,11 @@ const EXPECTED: [&str; 44] = [
     "event revoked",
     "event superseded",
     "event floor_raised",
+    "outcome pending",
+    "outcome level_too_low",
+    "last renewal renewed",
+    "last renewal ended",
+    "event revocation_pending",
 ];
 
 #[test]

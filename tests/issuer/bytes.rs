@@ -6,21 +6,22 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_core::grant::LeftHow;
+use fencepost_core::grant::{GrantStage, LeftHow};
 use fencepost_core::limits::{
     COMMAND_BYTES_MAX, EXPIRIES_PER_COMMAND_MAX, RENEWALS_PER_COMMAND_MAX,
     WITHDRAWALS_PER_COMMAND_MAX,
 };
 use fencepost_issuer::{
-    Command, DecodeError, DueLease, Expire, Machine, Renew, Renewal, RequestKey, Withdraw,
-    Withdrawal, decode_command, encode_command, encode_outcome,
+    Command, DecodeError, DueLease, Expire, Level, Machine, RaiseLevel, Renew, Renewal, RequestKey,
+    Withdraw, Withdrawal, decode_command, encode_command, encode_outcome,
 };
 
 use crate::edited_snapshots::records;
-use crate::fixture::{Fixture, acquire, machine_with, token, ttl, waiting};
+use crate::fixture::{Fixture, acquire, machine_with, resource, token, ttl, waiting};
 use crate::random_log::{Coverage, Payload, RealMachine, run_random_log};
 use crate::samples::{
-    commands, commands_before_queues, commands_of_queues, commands_of_register, outcomes,
+    commands, commands_before_queues, commands_of_queues, commands_of_register, commands_of_stages,
+    outcomes,
 };
 
 /// A state after one of each command that existed before queues.
@@ -75,10 +76,69 @@ fn fixture_with_marks() -> Fixture {
     fixture
 }
 
+/// The same at level 1, with a grant in each stage, and a holder that waits behind its own revoked grant.
+fn fixture_with_stages() -> Fixture {
+    let mut fixture = Fixture::with_machine(machine_with(9, 5));
+    let commands: Vec<_> = commands_of_stages()
+        .into_iter()
+        .map(|(_, command)| command)
+        .collect();
+    fixture.apply(&commands[0]);
+    fixture.grant(acquire("scanner", "anna", "x"));
+    for (name, command) in ["a", "b", "c"].into_iter().zip(&commands[1..]) {
+        let token = fixture.grant(acquire(name, "anna", "x")).value();
+        let mut command = command.clone();
+        match &mut command {
+            Command::BeginRevocation(revoke) | Command::Revoke(revoke) => {
+                (revoke.resource, revoke.token) = (resource(name), token);
+            }
+            Command::Finish(finish) => finish.renewal.token = token,
+            other => panic!("{other:?} names no grant"),
+        }
+        fixture.apply(&command);
+    }
+    fixture.acquire(waiting(acquire("a", "anna", "y")));
+    fixture
+}
+
+#[test]
+fn a_snapshot_with_stages_is_read_whole() {
+    let bytes = bytes_of(&golden()["snapshot of format 5 with stages"]);
+    let machine = Machine::read_snapshot(&bytes[..]).unwrap();
+    let stages: Vec<_> = machine.grants().map(|grant| grant.stage).collect();
+    assert_eq!(
+        stages,
+        [
+            GrantStage::Working,
+            GrantStage::RevocationPending,
+            GrantStage::Finished
+        ]
+    );
+    assert_eq!(
+        (machine.level(), machine.waiters_len()),
+        (Level::GRANT_STAGES, 1)
+    );
+    assert_eq!(machine.snapshot().concat(), bytes);
+}
+
+#[test]
+fn a_level_of_a_later_version_is_unknown() {
+    let later = Level::new(Level::NEWEST.get() + 1);
+    let raise = Command::RaiseLevel(RaiseLevel {
+        level: later,
+        stamped_at_ms: 1,
+    });
+    let decoded = decode_command(&encode_command(&raise).unwrap());
+    assert!(
+        matches!(decoded, Err(DecodeError::Tag { what: "level", .. })),
+        "{decoded:?}"
+    );
+}
+
 #[test]
 fn encodings_match_the_golden_bytes() {
     let mut actual = BTreeMap::new();
-    for (name, command) in commands() {
+    for (name, command) in commands().into_iter().chain(commands_of_stages()) {
         actual.insert(
             name.to_owned(),
             hex::encode(encode_command(&command).unwrap()),
@@ -113,11 +173,18 @@ fn encodings_match_the_golden_bytes() {
         let bytes = machine.snapshot().concat();
         actual.insert(format!("snapshot of format 4 {name}"), hex::encode(&bytes));
     }
+    let stages = fixture_with_stages().machine().snapshot().concat();
+    actual.insert(
+        "snapshot of format 5 with stages".to_owned(),
+        hex::encode(stages),
+    );
     let key = acquire("printer", "anna", "id").request;
     actual.insert("request key".to_owned(), hex::encode(key.as_bytes()));
     let mut expected = golden();
     // Older formats are no longer written. Another test reads them.
-    expected.retain(|name, _| !name.starts_with("snapshot of") || name.contains("format 4"));
+    expected.retain(|name, _| {
+        !(1..=3).any(|old| name.starts_with(&format!("snapshot of format {old}")))
+    });
     let actual_text: String = actual
         .iter()
         .map(|(name, bytes)| format!("{name}: {bytes}\n"))
@@ -177,7 +244,7 @@ fn snapshots_of_older_formats_are_still_read() {
 
 #[test]
 fn commands_survive_a_round_trip() {
-    for (name, command) in commands() {
+    for (name, command) in commands().into_iter().chain(commands_of_stages()) {
         let bytes = encode_command(&command).unwrap();
         assert_eq!(decode_command(&bytes).as_ref(), Ok(&command), "{name}");
         cut_and_lengthened(&bytes, |bytes| decode_command(bytes).is_err());
@@ -211,7 +278,7 @@ fn random_commands_survive_a_round_trip() {
 
 #[test]
 fn unknown_formats_and_tags_are_rejected() {
-    for found in [10, 11, 0, 255] {
+    for found in [10, 15, 0, 255] {
         let bytes = [&[1, found], &[0; 64][..]].concat();
         assert_eq!(
             decode_command(&bytes),

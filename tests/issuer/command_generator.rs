@@ -1,12 +1,12 @@
 //! Random commands in which interesting cases are common: few resources and holders, repeated ids, ended
 //! tokens, and an `asked_at` from long ago.
 
-use fencepost_core::grant::{AskedAt, ClusterId, LeftHow};
-use fencepost_core::resource::{ResourceName, RevokeReason};
+use fencepost_core::grant::{AskedAt, ClusterId, LeftHow, Revocation};
+use fencepost_core::resource::{CallerName, ResourceName, RevokeReason};
 use fencepost_core::token::TokenValue;
 use fencepost_issuer::{
-    Acquire, Admit, Command, DueLease, Event, Expire, LogId, Promote, RaiseFloor, Release, Renew,
-    Renewal, Revoke, Withdraw, Withdrawal,
+    Acquire, Admit, Command, DueLease, Event, Expire, Finish, Level, LogId, Promote, RaiseFloor,
+    RaiseLevel, Release, Renew, Renewal, Revoke, Withdraw, Withdrawal,
 };
 use fencepost_testing::rng::Rng;
 
@@ -82,6 +82,26 @@ impl CommandGenerator {
             116..124 => Command::Promote(self.promote()),
             124..136 => Command::Admit(self.admit()),
             _ => Command::RaiseFloor(self.raise_floor()),
+        }
+    }
+
+    /// Like [`Self::command`], with the commands of all levels. Some of them precede the entry that enables them.
+    pub(crate) fn command_of_any_level(&mut self) -> Command {
+        let stamped_at_ms = STAMP_MS + self.at.index;
+        let mut revoke = self.revoke();
+        revoke.revocation.operator = self.rng.one_in(2).then(|| CallerName::new("ops").unwrap());
+        match self.rng.below(100) {
+            0..3 => Command::RaiseLevel(RaiseLevel {
+                level: Level::NEWEST,
+                stamped_at_ms,
+            }),
+            3..17 => Command::BeginRevocation(revoke),
+            17..19 => Command::Revoke(revoke),
+            19..26 => Command::Finish(Finish {
+                renewal: self.renewal(),
+                stamped_at_ms,
+            }),
+            _ => self.command(),
         }
     }
 
@@ -243,7 +263,10 @@ impl CommandGenerator {
         Revoke {
             resource: resource_name,
             token,
-            reason,
+            revocation: Revocation {
+                reason,
+                operator: None,
+            },
             stamped_at_ms,
         }
     }

@@ -284,7 +284,9 @@ fn update_timers(timers: &mut Timers, index: u64, event: &Event) {
             request, wait_ms, ..
         } => timers.insert(Timer::Wait(*request), started(u64::from(*wait_ms))),
         Event::Left { request, .. } => timers.remove(&Timer::Wait(*request)),
-        Event::FloorRaised { .. } | Event::Admitted { .. } => None,
+        Event::RevocationPending { .. } | Event::FloorRaised { .. } | Event::Admitted { .. } => {
+            None
+        }
     };
 }
 

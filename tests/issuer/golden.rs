@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use fencepost_core::grant::{AskedAt, ClusterId, LeftHow, Ttl};
-use fencepost_core::resource::RevokeReason;
-use fencepost_core::token::TokenValue;
+use fencepost_core::grant::{AskedAt, ClusterId, LeftHow, Revocation, Ttl};
 use fencepost_issuer::{
-    Acquire, Admit, AppliedEntry, Bounds, Command, DueLease, Expire, InstanceId, Promote,
-    RaiseFloor, Release, Renew, Renewal, RequestKey, Revoke, Withdraw, Withdrawal,
+    Acquire, Admit, AppliedEntry, Bounds, Command, DueLease, Expire, Finish, InstanceId, Level,
+    Promote, RaiseFloor, RaiseLevel, Release, Renew, Renewal, RequestKey, Revoke, Withdraw,
+    Withdrawal,
 };
 use goldenscript::ArgumentConsumer;
 
 use crate::fixture::{Fixture, STAMP_MS, acquire, cluster, holder, key, machine_within, resource};
 use crate::text::{
-    due_lease_text, event_text, grant_text, lines, names, outcome_text, status_text, waiter_text,
+    due_lease_text, event_text, grant_text, lines, names, outcome_text, revocation_text,
+    status_text, waiter_text,
 };
 
 type CommandResult = Result<String, Box<dyn Error>>;
@@ -63,7 +63,10 @@ impl goldenscript::Runner for ScriptRunner {
                 }))
             }
             "expire" => self.expire(&mut args)?,
-            "revoke" => self.revoke(&mut args)?,
+            "revoke" => self.entry(&Command::Revoke(revoke(&mut args)?)),
+            "begin-revocation" => self.entry(&Command::BeginRevocation(revoke(&mut args)?)),
+            "finish" => self.finish(&mut args)?,
+            "raise-level" => self.raise_level(),
             "raise-floor" => self.raise_floor(&mut args)?,
             "withdraw" => self.withdraw(&mut args)?,
             "waited-out" => self.waited_out(),
@@ -158,6 +161,18 @@ where
     Ok(value.parse::<T>()?)
 }
 
+fn revoke(args: &mut ArgumentConsumer<'_>) -> Result<Revoke, Box<dyn Error>> {
+    Ok(Revoke {
+        resource: resource(&args.next_pos().ok_or("which resource?")?.value),
+        token: position(args)?,
+        revocation: Revocation {
+            reason: args.lookup_parse("reason")?,
+            operator: args.lookup_parse("operator")?,
+        },
+        stamped_at_ms: STAMP_MS,
+    })
+}
+
 impl ScriptRunner {
     fn entry(&mut self, command: &Command) -> String {
         let AppliedEntry { outcome, events } = self.fixture.apply(command);
@@ -226,20 +241,22 @@ impl ScriptRunner {
         })))
     }
 
-    fn revoke(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let resource = resource(&args.next_pos().ok_or("which resource?")?.value);
-        let token: TokenValue = position(args)?;
-        let reason = args
-            .lookup("reason")
-            .map(|reason| RevokeReason::new(reason.value.as_str()));
-        let reason = reason.transpose()?;
-        let revoke = Revoke {
-            resource,
-            token,
-            reason,
-            stamped_at_ms: STAMP_MS,
+    fn finish(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
+        let renewal = Renewal {
+            token: position(args)?,
+            ttl: args.lookup_parse("ttl")?.map(Ttl::from_ms).transpose()?,
         };
-        Ok(self.entry(&Command::Revoke(revoke)))
+        Ok(self.entry(&Command::Finish(Finish {
+            renewal,
+            stamped_at_ms: STAMP_MS,
+        })))
+    }
+
+    fn raise_level(&mut self) -> String {
+        self.entry(&Command::RaiseLevel(RaiseLevel {
+            level: Level::NEWEST,
+            stamped_at_ms: STAMP_MS,
+        }))
     }
 
     fn raise_floor(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
@@ -292,8 +309,9 @@ impl ScriptRunner {
                 None => "free".to_owned(),
                 Some(live_grant) => {
                     format!(
-                        "{}, {} ms left",
+                        "{}{}, {} ms left",
                         grant_text(live_grant.grant),
+                        revocation_text(live_grant.revocation),
                         live_grant.remaining.as_millis()
                     )
                 }

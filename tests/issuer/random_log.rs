@@ -26,6 +26,11 @@ const BOUNDS: Bounds = Bounds {
 /// From this seed on, memory limits are reached before the limits of numbers.
 pub(crate) const SEEDS_WITHOUT_BYTE_LIMITS: u64 = 700;
 
+/// The other seeds stay at the initial level.
+fn has_levels(seed: u64) -> bool {
+    seed >= 100 && seed % 2 == 1
+}
+
 pub(crate) fn bounds_of(seed: u64) -> Bounds {
     if seed < SEEDS_WITHOUT_BYTE_LIMITS {
         return BOUNDS;
@@ -109,6 +114,7 @@ impl Coverage {
         let kind = match outcome {
             Outcome::Promote(_) => "promotion",
             Outcome::Admit(_) => "admission",
+            Outcome::Finish(_) => "last renewal",
             _ => "outcome",
         };
         count(format!("{kind} {}", outcome.name()));
@@ -150,7 +156,10 @@ pub(crate) fn run_random_log<S: Subject>(
                 (Payload::Members(members), None)
             }
             _ => {
-                let command = generator.command();
+                let command = match has_levels(seed) {
+                    true => generator.command_of_any_level(),
+                    false => generator.command(),
+                };
                 let applied = subject.apply(at, &command);
                 let expected = oracle.apply(at, &command);
                 if (&applied.outcome, &applied.events) != (&expected.0, &expected.1) {
@@ -194,6 +203,17 @@ fn compare_views(machine: &Machine, oracle: &Oracle, rng: &mut Rng) -> Result<()
         machine.request_ids_len(),
         oracle.request_ids_len(),
     )?;
+    expect("level", machine.level(), oracle.level)?;
+    for grant in &live {
+        let token = grant.token.value();
+        let stage = machine.grant(token).map(|it| it.stage);
+        expect("stage", stage, Some(grant.stage))?;
+        expect(
+            "revocation",
+            machine.revocation(token),
+            grant.revocation.as_deref(),
+        )?;
+    }
     expect("floor", u128::from(machine.floor()), oracle.floor)?;
     let last = oracle.grants.last().map(|grant| grant.token.value());
     expect("last token", machine.last_token(), last)?;

@@ -1,13 +1,12 @@
 //! One of each command and outcome, for the golden bytes.
 
-use fencepost_core::grant::{AskedAt, EndedHow, LeftHow};
-use fencepost_core::resource::RevokeReason;
+use fencepost_core::grant::{AskedAt, EndedHow, LeftHow, Revocation};
 use fencepost_core::token::Token;
 use fencepost_issuer::{
-    AcquireOutcome, Admit, AdmitOutcome, Command, CurrentHolder, DueLease, Expire, LimitScope,
-    Outcome, Promote, PromoteOutcome, RaiseFloor, RaiseFloorOutcome, Release, ReleaseOutcome,
-    Renew, RenewOutcome, Renewal, RequestKey, Revoke, RevokeOutcome, Withdraw, WithdrawOutcome,
-    Withdrawal,
+    AcquireOutcome, Admit, AdmitOutcome, Command, CurrentHolder, DueLease, Expire, Finish, Level,
+    LimitScope, Outcome, Promote, PromoteOutcome, RaiseFloor, RaiseFloorOutcome, RaiseLevel,
+    Release, ReleaseOutcome, Renew, RenewOutcome, Renewal, RequestKey, Revoke, RevokeOutcome,
+    Withdraw, WithdrawOutcome, Withdrawal,
 };
 
 use crate::fixture::{STAMP_MS, acquire, cluster, holder, resource, token, ttl};
@@ -90,10 +89,13 @@ pub(crate) fn commands_before_queues() -> Vec<(&'static str, Command)> {
     let revoke = Revoke {
         resource: resource("printer"),
         token: token(65_537),
-        reason: None,
+        revocation: Revocation::default(),
         stamped_at_ms: STAMP_MS,
     };
-    let reason = Some(RevokeReason::new("on fire").unwrap());
+    let revocation = Revocation {
+        reason: "on fire".parse().ok(),
+        operator: None,
+    };
     let raise = RaiseFloor {
         above: 1_000_000,
         stamped_at_us: STAMP_MS * 1_000,
@@ -125,9 +127,65 @@ pub(crate) fn commands_before_queues() -> Vec<(&'static str, Command)> {
         ("command revoke", Command::Revoke(revoke.clone())),
         (
             "command revoke with reason",
-            Command::Revoke(Revoke { reason, ..revoke }),
+            Command::Revoke(Revoke {
+                revocation,
+                ..revoke
+            }),
         ),
         ("command raise_floor", Command::RaiseFloor(raise)),
+    ]
+}
+
+/// The commands of level 1, after the one that enables them.
+pub(crate) fn commands_of_stages() -> Vec<(&'static str, Command)> {
+    let stamped_at_ms = STAMP_MS;
+    let revoke = Revoke {
+        resource: resource("printer"),
+        token: token(65_537),
+        revocation: Revocation {
+            reason: "on fire".parse().ok(),
+            operator: "ops".parse().ok(),
+        },
+        stamped_at_ms,
+    };
+    let level = Level::GRANT_STAGES;
+    let renewal = Renewal {
+        token: token(65_537),
+        ttl: Some(ttl(5_000)),
+    };
+    vec![
+        (
+            "command raise_level",
+            Command::RaiseLevel(RaiseLevel {
+                level,
+                stamped_at_ms,
+            }),
+        ),
+        (
+            "command begin_revocation",
+            Command::BeginRevocation(revoke.clone()),
+        ),
+        ("command revoke with operator", Command::Revoke(revoke)),
+        (
+            "command finish",
+            Command::Finish(Finish {
+                renewal,
+                stamped_at_ms,
+            }),
+        ),
+    ]
+}
+
+fn outcomes_of_stages() -> [(&'static str, Outcome); 4] {
+    let level = Level::GRANT_STAGES;
+    [
+        ("outcome level", Outcome::RaiseLevel { level }),
+        ("outcome level too low", Outcome::LevelTooLow),
+        ("outcome pending", Outcome::Revoke(RevokeOutcome::Pending)),
+        (
+            "outcome finish unknown",
+            Outcome::Finish(RenewOutcome::Unknown),
+        ),
     ]
 }
 
@@ -147,6 +205,7 @@ pub(crate) fn outcomes() -> Vec<(&'static str, Outcome)> {
         RenewOutcome::Unknown,
     ];
     outcomes.extend(outcomes_of_queues());
+    outcomes.extend(outcomes_of_stages());
     outcomes.extend(outcomes_of_register().map(|(name, outcome)| (name, Outcome::Admit(outcome))));
     let how = EndedHow::Revoked;
     outcomes.extend([

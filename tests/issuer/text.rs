@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use fencepost_core::grant::Grant;
+use fencepost_core::grant::{Grant, GrantStage, Revocation};
 use fencepost_core::resource::ResourceName;
 use fencepost_issuer::{
     AcquireOutcome, AdmitOutcome, CurrentHolder, DueLease, Event, LimitScope, Outcome,
@@ -30,6 +30,10 @@ pub(crate) fn outcome_text(fixture: &Fixture, outcome: &Outcome) -> String {
         Outcome::Revoke(RevokeOutcome::OtherResource) => {
             "refused: the token is of another resource".to_owned()
         }
+        Outcome::Revoke(RevokeOutcome::Pending) => "pending".to_owned(),
+        Outcome::Finish(renewal) => format!("last renewal: {}", renewal_text(renewal)),
+        Outcome::RaiseLevel { level } => format!("level {level}"),
+        Outcome::LevelTooLow => "refused: the level is too low".to_owned(),
         Outcome::RaiseFloor(RaiseFloorOutcome::Raised { floor }) => format!("floor {floor}"),
         Outcome::RaiseFloor(RaiseFloorOutcome::BeyondClock { limit }) => {
             format!("refused: beyond the clock, at most {limit}")
@@ -168,7 +172,21 @@ pub(crate) fn grant_text(grant: &Grant) -> String {
         renewals,
         ..
     } = grant;
-    format!("{resource} is held by {holder}: token {token}, ttl {ttl}, renewed {renewals} times")
+    let stage = match grant.stage {
+        GrantStage::Working => "",
+        GrantStage::Finished => ", finished",
+        GrantStage::RevocationPending => ", revocation pending",
+    };
+    format!(
+        "{resource} is held by {holder}: token {token}, ttl {ttl}, renewed {renewals} times{stage}"
+    )
+}
+
+pub(crate) fn revocation_text(revocation: Option<&Revocation>) -> String {
+    let Revocation { reason, operator } = revocation.cloned().unwrap_or_default();
+    let by = operator.map(|name| format!(", by {name}"));
+    let why = reason.map(|reason| format!(": {reason}"));
+    by.into_iter().chain(why).collect()
 }
 
 pub(crate) fn event_text(event: &Event) -> String {
@@ -207,14 +225,19 @@ pub(crate) fn event_text(event: &Event) -> String {
             holder,
             token,
             how,
-            reason,
             ..
         } => {
-            let why = reason
-                .as_ref()
-                .map(|reason| format!(": {reason}"))
-                .unwrap_or_default();
+            let why = revocation_text(event.revocation());
             format!("{how} {resource} of {holder}, token {token}{why}")
+        }
+        Event::RevocationPending {
+            resource,
+            holder,
+            token,
+            ..
+        } => {
+            let why = revocation_text(event.revocation());
+            format!("revoking {resource} of {holder}, token {token}{why}")
         }
         Event::FloorRaised { floor } => format!("floor raised to {floor}"),
         Event::Admitted { resource, token } => format!("mark of {resource} at {token}"),

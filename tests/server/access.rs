@@ -251,6 +251,16 @@ async fn call_cluster(all: &mut Refusals, mut cluster: ClusterClient<Channel>, r
     let resource = resource.to_owned();
     call!(all, cluster.status("Status", StatusRequest {}));
     call!(all, cluster.who_am_i("WhoAmI", WhoAmIRequest {}));
+    call!(all, cluster.finalize("Finalize", FinalizeRequest {}));
+    let begin = v1::BeginRevocationRequest {
+        resource: resource.clone(),
+        ..Default::default()
+    };
+    record(
+        all,
+        "BeginRevocation",
+        cluster.begin_revocation(begin).await.err(),
+    );
     call!(
         all,
         cluster.revoke(
@@ -406,6 +416,8 @@ async fn each_method_needs_its_permission() {
         let operators = methods(Some("ops"), "orders/42").await;
         let operating = [
             "AddNode",
+            "BeginRevocation",
+            "Finalize",
             "FormCluster",
             "Promote",
             "RaiseFloor",

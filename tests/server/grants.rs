@@ -208,13 +208,16 @@ async fn an_operator_revokes_by_token_and_raises_the_floor() {
         (code, reason.as_str()),
         (Code::FailedPrecondition, "REFUSED")
     );
-    for _ in 0..2 {
+    for already in [false, true] {
         let revoked = cluster
             .revoke(revoke("r", token))
             .await
             .unwrap()
             .into_inner();
-        assert_eq!(revoked.outcome, Some(Revoked::Revoked(v1::Revoked {})));
+        assert_eq!(
+            revoked.outcome,
+            Some(Revoked::Revoked(v1::Revoked { already }))
+        );
     }
     let items = vec![renew("r", "a", token)];
     let renewed = issuer

@@ -7,6 +7,7 @@ use fencepost_testing::waiting::{TIMEOUT, eventually};
 use crate::{
     metrics::get,
     nodes::{Nodes, acquire, expect_granted, release, value},
+    revocations::{finish, send_renewals},
     waiters::{LONG_MS, acquire_and_hold, enqueue, release_grant, wait},
 };
 
@@ -69,6 +70,15 @@ async fn a_grant_counts_for_its_longest_prefix_until_it_ends() {
         nodes.issuer(0).release(request).await.unwrap();
     }
     assert_eq!(age(&nodes, "grant", "jobs/").await, Duration::ZERO);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_minimum_hold_does_not_count() {
+    let nodes = start("r").await;
+    let token = acquire_and_hold(&nodes, 0, "job").await;
+    wait_for_age(&nodes, "grant", "r", Duration::from_millis(1)).await;
+    send_renewals(nodes.raw(0), vec![finish("r", "job", token)]).await;
+    assert_eq!(age(&nodes, "grant", "r").await, Duration::ZERO);
 }
 
 #[tokio::test(flavor = "multi_thread")]

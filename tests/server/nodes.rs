@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fencepost_issuer::Level;
 use fencepost_proto::v1::{self, cluster_client::ClusterClient, issuer_client::IssuerClient};
 use fencepost_server::{
     config::{Config, ConfigErrors, Sources},
@@ -23,6 +24,8 @@ pub(crate) const TLS_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The settings of a node, and the node while it runs.
 pub(crate) struct NodeSlot {
     pub(crate) flags: Vec<(String, String)>,
+    /// Lower it to imitate an older node.
+    pub(crate) level_max: Level,
     node: Option<Node>,
 }
 
@@ -68,6 +71,7 @@ impl Nodes {
             ];
             NodeSlot {
                 flags: flags.map(|(name, value)| (name.to_owned(), value)).to_vec(),
+                level_max: Level::NEWEST,
                 node: None,
             }
         });
@@ -89,6 +93,7 @@ impl Nodes {
 
     pub(crate) fn config(&self, n: usize) -> Config {
         let mut config = self.try_config(n).unwrap();
+        config.level_max = self.slots[n].level_max;
         if let Some(tls) = &mut config.tls {
             tls.check_interval = TLS_CHECK_INTERVAL;
         }
@@ -250,7 +255,7 @@ pub(crate) fn renew(resource: &str, holder: &str, token: u64) -> v1::RenewItem {
         resource: resource.to_owned(),
         holder: holder.to_owned(),
         token,
-        ttl_ms: 0,
+        ..v1::RenewItem::default()
     }
 }
 

@@ -115,6 +115,42 @@ fn a_misspelled_variable_stops_the_check_and_the_first_start_but_no_member() {
     });
 }
 
+#[tokio::test]
+async fn the_log_has_the_changes_of_operators_and_a_mass_revocation_does_not_flood_it() {
+    let nodes = Nodes::prepare(1);
+    let log = nodes.dir.path().join("log");
+    let mut serve = with_flags(&nodes, 0);
+    serve.stderr(std::fs::File::create(&log).unwrap());
+    let _node = Process::spawn(serve.stdout(Stdio::null()));
+    let client =
+        fencepost::Client::connect([nodes.flag(0, "listen")], fencepost::Options::default())
+            .unwrap();
+    let resource = "invoices".parse().unwrap();
+    fencepost_testing::waiting::eventually(
+        "the node has a cluster",
+        fencepost_testing::waiting::TIMEOUT,
+        async || client.inspect(&resource).await.ok(),
+    )
+    .await;
+    for token in 1..=300 {
+        let token = token.to_string().parse().unwrap();
+        client.revoke(&resource, token, None).await.unwrap();
+    }
+    client.raise_floor(7).await.unwrap();
+
+    let read = || std::fs::read_to_string(&log).unwrap();
+    block_until("the log has the last change", || {
+        read().contains("RaiseFloorRequest { above: 7")
+    });
+    let log = read();
+    let revocations: Vec<_> = log
+        .lines()
+        .filter(|line| line.contains("invoices"))
+        .collect();
+    assert!((1..100).contains(&revocations.len()), "{log}");
+    assert!(revocations[0].contains("127.0.0.1"), "{log}");
+}
+
 #[test]
 fn no_variable_of_a_documented_command_is_taken_for_a_mistake() {
     let manual = include_str!("../../docs/reference/commands.md");

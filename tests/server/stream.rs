@@ -97,6 +97,7 @@ pub(crate) fn renew(resource: &str, holder: &str, token: u64) -> Operation {
         holder: holder.to_owned(),
         token,
         ttl_ms: 0,
+        finished: false,
     };
     Operation::Renew(v1::RenewRequest { items: vec![item] })
 }

@@ -169,6 +169,11 @@ async fn a_loss_reported_by_the_cluster_is_final() {
                 .count(),
             1
         );
+        // Only a revoked grant can still be live, and waits until the work has ended.
+        drop(lock);
+        in_time(client.finish()).await;
+        let is_revoked = reason == LossReason::Ended(EndedHow::Revoked);
+        assert_eq!(node.count("release"), usize::from(is_revoked));
     }
 }
 

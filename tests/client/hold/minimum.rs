@@ -35,6 +35,11 @@ async fn a_renewal_that_succeeds_after_the_release_does_not_end_the_minimum() {
     .await;
     let ttls = node.renews().into_iter().map(|renew| renew.items[0].ttl_ms);
     assert_eq!(ttls.collect::<Vec<_>>(), [0, 15_000, 15_000]);
+    let finished = node
+        .renews()
+        .into_iter()
+        .map(|renew| renew.items[0].finished);
+    assert_eq!(finished.collect::<Vec<_>>(), [false, true, true]);
 }
 
 #[tokio::test]

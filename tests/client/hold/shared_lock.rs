@@ -6,7 +6,7 @@ use std::time::Duration;
 use fencepost::grant::{EndedHow, Ttl};
 use fencepost::{Client, HoldError, HoldExclusive};
 use fencepost_proto::failure::{Failure, Reason};
-use fencepost_proto::v1::WatchEventKind::{Released, Revoked};
+use fencepost_proto::v1::WatchEventKind::{Released, RevocationPending, Revoked};
 use fencepost_proto::v1::{self, WatchEvent};
 use fencepost_testing::fake::watch::{Step, event};
 use fencepost_testing::fake::{Action, FakeNode, grant};
@@ -62,16 +62,19 @@ async fn a_dropped_waiter_releases_its_grant_without_a_minimum_hold() {
 
 #[tokio::test]
 async fn a_revocation_in_the_message_that_ends_the_wait_is_a_loss() {
-    let node = FakeNode::start_with("watch", || {
-        let mut events: Vec<WatchEvent> = vec![event(Released, 5)];
-        // The caller's token depends on the number of calls before its own.
-        events.extend((10..100).map(|token| event(Revoked, token)));
-        Action::Watch(vec![Step::Send(100, events)])
-    })
-    .await;
-    let hold = behind_a_worker(&client(&node), &node);
-    let error = in_time(hold).await.unwrap_err();
-    assert!(is_revoked(&error), "{error}");
+    for kind in [Revoked, RevocationPending] {
+        let node = FakeNode::start_with("watch", move || {
+            let mut events: Vec<WatchEvent> = vec![event(Released, 5)];
+            // The caller's token depends on the number of calls before its own.
+            events.extend((10..100).map(|token| event(kind, token)));
+            Action::Watch(vec![Step::Send(100, events)])
+        })
+        .await;
+        let hold = behind_a_worker(&client(&node), &node);
+        let error = in_time(hold).await.unwrap_err();
+        assert!(is_revoked(&error), "{error}");
+        assert!(node.watches()[0].pending_revocations);
+    }
 }
 
 #[tokio::test]

@@ -4,14 +4,17 @@
 //! shares only the core types with the state machine.
 
 mod requests;
+mod stages;
 
-use fencepost_core::grant::{ClusterId, EndedHow, LeftHow, Ttl};
-use fencepost_core::resource::{Holder, ResourceName, RevokeReason};
+use std::sync::Arc;
+
+use fencepost_core::grant::{ClusterId, EndedHow, GrantStage, LeftHow, Revocation, Ttl};
+use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::{Token, TokenValue};
 use fencepost_issuer::{
-    Admit, AdmitOutcome, Bounds, Command, Event, Expire, LimitScope, LogId, Outcome, RaiseFloor,
-    RaiseFloorOutcome, Release, ReleaseOutcome, Renew, RenewOutcome, RequestKey, Revoke,
-    RevokeOutcome,
+    Admit, AdmitOutcome, Bounds, Command, Event, Expire, Finish, Level, LimitScope, LogId, Outcome,
+    RaiseFloor, RaiseFloorOutcome, Release, ReleaseOutcome, Renew, RenewOutcome, RequestKey,
+    Revoke, RevokeOutcome,
 };
 
 /// A grant, live or ended.
@@ -25,6 +28,9 @@ pub(crate) struct Grant {
     pub(crate) renewals: u64,
     pub(crate) granted_at_ms: u64,
     pub(crate) expires_at_ms: u64,
+    pub(crate) stage: GrantStage,
+    /// The texts of a pending revocation, if there was room for them.
+    pub(crate) revocation: Option<Arc<Revocation>>,
     pub(crate) ended: Option<EndedHow>,
     request: usize,
 }
@@ -78,6 +84,7 @@ pub(crate) enum RequestState {
 pub(crate) struct Oracle {
     cluster: ClusterId,
     bounds: Bounds,
+    pub(crate) level: Level,
     pub(crate) floor: u128,
     pub(crate) grants: Vec<Grant>,
     pub(crate) requests: Vec<Request>,
@@ -97,6 +104,7 @@ impl Oracle {
         Self {
             cluster,
             bounds,
+            level: Level::INITIAL,
             floor: 0,
             grants: Vec::new(),
             requests: Vec::new(),
@@ -111,6 +119,15 @@ impl Oracle {
     pub(crate) fn apply(&mut self, at: LogId, command: &Command) -> (Outcome, Vec<Event>) {
         let mut events = Vec::new();
         let outcome = match command {
+            _ if self.lacks_level(command) => Outcome::LevelTooLow,
+            Command::RaiseLevel(raise) => {
+                self.level = raise.level;
+                Outcome::RaiseLevel { level: raise.level }
+            }
+            Command::BeginRevocation(revoke) => {
+                Outcome::Revoke(self.begin_revocation(revoke, &mut events))
+            }
+            Command::Finish(finish) => Outcome::Finish(self.finish(*finish, &mut events)),
             Command::Acquire(acquire) => Outcome::Acquire(self.acquire(at, acquire, &mut events)),
             Command::Renew(renew) => Outcome::Renew(self.renew(renew, &mut events)),
             Command::Release(release) => Outcome::Release(self.release(*release, &mut events)),
@@ -136,6 +153,8 @@ impl Oracle {
         let stamp = match command {
             Command::Release(Release { stamped_at_ms, .. })
             | Command::Expire(Expire { stamped_at_ms, .. })
+            | Command::Finish(Finish { stamped_at_ms, .. })
+            | Command::BeginRevocation(Revoke { stamped_at_ms, .. })
             | Command::Revoke(Revoke { stamped_at_ms, .. }) => *stamped_at_ms,
             _ => return,
         };
@@ -202,11 +221,13 @@ impl Oracle {
         &mut self,
         grant: usize,
         how: EndedHow,
-        reason: Option<RevokeReason>,
+        revocation: Option<Arc<Revocation>>,
         events: &mut Vec<Event>,
     ) {
         let settlement = self.settlement();
         let grant = &mut self.grants[grant];
+        let is_revoked = grant.stage == GrantStage::RevocationPending;
+        let how = if is_revoked { EndedHow::Revoked } else { how };
         grant.ended = Some(how);
         self.requests[grant.request].settled = Some(settlement);
         events.push(Event::Ended {
@@ -215,7 +236,7 @@ impl Oracle {
             token: grant.token,
             how,
             renewals: grant.renewals,
-            reason,
+            revocation: grant.revocation.clone().or(revocation),
         });
     }
 
@@ -236,6 +257,12 @@ impl Oracle {
                 continue;
             };
             let grant = &mut self.grants[live_index];
+            if grant.stage == GrantStage::RevocationPending {
+                each.push(RenewOutcome::Ended {
+                    how: EndedHow::Revoked,
+                });
+                continue;
+            }
             if let Some(ttl) = renewal.ttl {
                 grant.ttl = ttl;
             }
@@ -294,7 +321,7 @@ impl Oracle {
             if self.grants[live_index].resource != revoke.resource {
                 return RevokeOutcome::OtherResource;
             }
-            self.end_grant(live_index, EndedHow::Revoked, revoke.reason.clone(), events);
+            self.end_grant(live_index, EndedHow::Revoked, stages::texts(revoke), events);
         }
         match self.how_ended(revoke.token) {
             Some(EndedHow::Revoked) => RevokeOutcome::Revoked,

@@ -1,6 +1,6 @@
 //! The oracle's rules for acquire, withdraw and promote.
 
-use fencepost_core::grant::{EndedHow, LeftHow};
+use fencepost_core::grant::{EndedHow, GrantStage, LeftHow};
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::{Token, TokenValue};
 use fencepost_issuer::{
@@ -8,7 +8,7 @@ use fencepost_issuer::{
     RequestKey, RequestStatus, Withdraw, WithdrawOutcome, Withdrawal,
 };
 
-use super::{Grant, Oracle, Request, RequestState};
+use super::{Grant, Oracle, Request, RequestState, stages};
 
 impl Oracle {
     pub(super) fn acquire(
@@ -35,7 +35,10 @@ impl Oracle {
         }
         let head = self.queue_of(&acquire.resource).first().copied();
         match (self.held(&acquire.resource), head) {
-            (Some(held), _) if self.grants[held].holder == acquire.holder => {
+            (Some(held), _)
+                if self.grants[held].holder == acquire.holder
+                    && self.grants[held].stage != GrantStage::RevocationPending =>
+            {
                 self.end_grant(held, EndedHow::Superseded, None, events);
                 let request = self.add_request(at, acquire, RequestState::Waiting);
                 self.add_grant(at, request, false, acquire.stamped_at_ms, events);
@@ -115,15 +118,17 @@ impl Oracle {
         full.then_some(RequestState::TooManyOfHolder)
     }
 
-    /// Returns the memory charged for grants and waiters: 480 bytes each, and their names.
+    /// Returns the memory charged for grants and waiters: 480 bytes each, their names and their revocations.
     pub(crate) fn grants_bytes(&self) -> u64 {
         let live = self.live().map(|grant| (&grant.resource, &grant.holder));
         let waiting = self
             .waiting()
             .map(|request| (&request.resource, &request.holder));
         let each = live.chain(waiting);
-        each.map(|(resource, holder)| 480 + resource.as_str().len() + holder.as_str().len())
-            .sum::<usize>() as u64
+        let each =
+            each.map(|(resource, holder)| 480 + resource.as_str().len() + holder.as_str().len());
+        let revocations = self.live().filter_map(|grant| grant.revocation.as_deref());
+        each.sum::<usize>() as u64 + revocations.map(stages::bytes).sum::<u64>()
     }
 
     fn exceeds_bytes(&self, acquire: &Acquire) -> bool {
@@ -340,6 +345,8 @@ impl Oracle {
             renewals: 0,
             granted_at_ms: stamp,
             expires_at_ms: 0,
+            stage: GrantStage::Working,
+            revocation: None,
             ended: None,
             request,
         };

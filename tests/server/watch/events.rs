@@ -195,6 +195,7 @@ async fn a_watch_selects_by_name_or_prefix_and_includes_renewals_only_on_request
             holder: "h".to_owned(),
             token: value(grant.token.as_ref()),
             ttl_ms: 7_000,
+            finished: false,
         };
         let renew = v1::RenewRequest { items: vec![item] };
         calls.renew(renew).await.unwrap();
@@ -307,6 +308,7 @@ async fn the_largest_entries_fit_into_a_message() {
         holder: holder.clone(),
         token: *token,
         ttl_ms: 0,
+        finished: false,
     };
     let items = items.iter().map(item).collect();
     nodes

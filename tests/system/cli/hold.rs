@@ -152,6 +152,7 @@ async fn a_command_whose_lease_was_revoked_is_killed() {
     let script = "trap 'echo asked' TERM; while :; do sleep 0.05; done";
     let printed = expect_code(hold(&node, &["--ttl", "3s"], script, files.path()), 124);
     assert!(printed.contains("the grant is revoked"), "{printed}");
+    assert_eq!(node.count("release"), 1, "the next holder waits for it");
     assert!(
         !printed.contains("asked"),
         "there is no time for SIGTERM: {printed}"

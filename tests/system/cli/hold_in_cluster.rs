@@ -158,6 +158,31 @@ async fn queued_commands_run_one_after_the_other() {
     assert_eq!(second.end().code(), Some(9), "{}", second.printed());
 }
 
+/// The lease lasts an hour, so only the release of `hold` can pass the lock on.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revoked_command_without_a_watch_ends_and_releases_despite_its_minimum() {
+    let (mut cluster, files) = (Cluster::new(1).await, tempfile::tempdir().unwrap());
+    cluster.set_flag("max-watchers", "1");
+    cluster.start_and_wait().await;
+    let mut other_watch = client(&cluster).watch(fencepost::WatchOptions::prefix(""));
+    other_watch.next().await.unwrap().unwrap();
+    let options = ["--at-least", "1h", "--keep-after-failure"];
+    let mut revoked = hold(&cluster, &options, files.path());
+    let token = token(&revoked.wait_for(UP)).to_string();
+    revoked.wait_for("cannot watch jobs");
+
+    let output = cluster.run_command(&["revoke", "jobs", &token]).await;
+    assert!(output.status.success(), "{output:?}");
+    let _next = acquire_as_other_holder(&cluster).await;
+    assert_eq!(revoked.end().code(), Some(124), "{}", revoked.printed());
+    assert!(
+        revoked.printed().contains("the grant is revoked"),
+        "{}",
+        revoked.printed()
+    );
+    wait_until_gone(files.path());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revocation_and_a_take_over_end_the_command_immediately() {
     let (cluster, files) = (stable_cluster().await, tempfile::tempdir().unwrap());
