@@ -84,6 +84,7 @@ pub struct NodeBehavior {
     pub congested: bool,
     /// The fields of the same names in the status.
     pub backlog: u64,
+    pub level_max: u32,
     pub why_no_grants: &'static str,
     pub faults: Vec<String>,
     pub warnings: Vec<String>,
@@ -169,6 +170,7 @@ impl FakeNode {
             why_no_part: "",
             congested: false,
             backlog: 0,
+            level_max: 0,
             why_no_grants: "",
             faults: Vec::new(),
             warnings: Vec::new(),
@@ -557,6 +559,7 @@ impl Cluster for NodeService {
             floor: state.behavior.floor,
             in_touch: state.behavior.in_touch,
             backlog: state.behavior.backlog,
+            level_max: state.behavior.level_max,
             why_no_grants: state.behavior.why_no_grants.to_owned(),
             faults: state.behavior.faults.clone(),
             warnings: state.behavior.warnings.clone(),
@@ -588,15 +591,17 @@ impl Cluster for NodeService {
 
     async fn begin_revocation(
         &self,
-        _request: Request<fencepost_proto::v1::BeginRevocationRequest>,
+        request: Request<fencepost_proto::v1::BeginRevocationRequest>,
     ) -> Result<Response<fencepost_proto::v1::BeginRevocationResponse>, Status> {
+        self.record_call("begin_revocation", &request).await?;
         Err(Status::unimplemented("as a node of 0.1.10"))
     }
 
     async fn finalize(
         &self,
-        _request: Request<fencepost_proto::v1::FinalizeRequest>,
+        request: Request<fencepost_proto::v1::FinalizeRequest>,
     ) -> Result<Response<fencepost_proto::v1::FinalizeResponse>, Status> {
+        self.record_call("finalize", &request).await?;
         Err(Status::unimplemented("as a node of 0.1.10"))
     }
 
