@@ -83,7 +83,7 @@ mod transport;
 
 pub use fencepost_core::{grant, guard, id, limits, resource, sequencer, token};
 
-pub use api::admin::ReplaceOutcome;
+pub use api::admin::{Finalized, ReplaceOutcome};
 pub use api::callers::{CallerList, CallerUsage, UsageCounts};
 pub use api::history::{GrantEnd, GrantHistory, GrantRecord, GrantStart};
 pub use api::holder::process_holder;
@@ -92,6 +92,7 @@ pub use api::read::Page;
 pub use api::register::{
     AdmitOutcome, AheadToken, GuardRegister, GuardRegisterError, ReportOutcome,
 };
+pub use api::revoke::{PendingRevocation, RevokeReport};
 pub use api::status::{CallerIdentity, Leader, Member, NodeStatus, Role};
 pub use api::ticket::{Ticket, TicketError};
 pub use api::watch::{Change, EventBatch, Watch, WatchEvent, WatchOptions};

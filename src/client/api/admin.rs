@@ -1,18 +1,15 @@
-//! Administration: node status, revocation, the token floor, and cluster membership.
+//! Administration: node status, the level, the token floor, and cluster membership.
 
-use fencepost_core::resource::{ResourceName, RevokeReason};
-use fencepost_core::token::TokenValue;
-use fencepost_proto::v1::{self, replace_node_response, revoke_response};
+use fencepost_proto::v1::{self, replace_node_response};
 
 use super::Client;
 use super::convert::{self, DecodeError};
 use super::status::{CallerIdentity, Leader, Member, NodeStatus};
 use crate::base::address::Address;
 use crate::base::error::{Error, ErrorKind};
-use crate::base::outcome::RevokeOutcome;
 use crate::transport::method::{
-    AddNode, FormCluster, Method, Promote, RaiseFloor, RemoveNode, ReplaceNode, Revoke, ShowStatus,
-    TransferLeader, TransferLeaderTo, UpdateNode, WhoAmI,
+    AddNode, Finalize, FormCluster, Method, Promote, RaiseFloor, RemoveNode, ReplaceNode,
+    ShowStatus, TransferLeader, TransferLeaderTo, UpdateNode, WhoAmI,
 };
 
 /// How far [`Client::replace_node`] has got.
@@ -23,6 +20,16 @@ pub enum ReplaceOutcome {
     Started(u64),
     /// Nothing was done yet: repeat the call. The text says what the leader waits for.
     WaitingFor(String),
+}
+
+/// The result of [`Client::finalize`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Finalized {
+    /// The [level](NodeStatus::level) of the cluster.
+    pub level: u32,
+    /// The cluster had this level before, possibly because of an earlier attempt of this call.
+    pub already: bool,
 }
 
 impl Client {
@@ -94,31 +101,20 @@ impl Client {
         .await
     }
 
-    /// Revokes the grant with `token`. Never changes a later grant of the same resource.
+    /// Enables the log commands of the leader's version, after an upgrade of all nodes. **After a success or an unknown
+    /// outcome, no node can be downgraded.**
     ///
     /// # Errors
     ///
-    /// The call is safe to repeat.
-    pub async fn revoke(
-        &self,
-        resource: &ResourceName,
-        token: TokenValue,
-        reason: Option<&RevokeReason>,
-    ) -> Result<RevokeOutcome, Error> {
-        use revoke_response::Outcome;
-        let request = v1::RevokeRequest {
-            resource: resource.to_string(),
-            token: token.get(),
-            reason: reason.map(RevokeReason::to_string).unwrap_or_default(),
-        };
-        let decode = |response: v1::RevokeResponse| {
-            Ok(match convert::required(response.outcome, "outcome")? {
-                Outcome::Revoked(_) => RevokeOutcome::Revoked,
-                Outcome::Ended(ended) => RevokeOutcome::Ended(convert::ended(ended)?),
-                Outcome::Unknown(_) => RevokeOutcome::Unknown,
+    /// [`ErrorKind::Refused`] unless all members answer, and support these commands. The call is safe to repeat.
+    pub async fn finalize(&self) -> Result<Finalized, Error> {
+        self.call::<Finalize, _>(v1::FinalizeRequest {}, |response| {
+            Ok(Finalized {
+                level: response.level,
+                already: response.already,
             })
-        };
-        self.call::<Revoke, _>(request, decode).await
+        })
+        .await
     }
 
     /// Raises all future tokens above `above` and returns the resulting floor. Never lowers the floor.

@@ -78,8 +78,12 @@ pub(crate) fn grant(wire: v1::Grant) -> Result<LiveGrant, DecodeError> {
     })
 }
 
+/// Returns a text that the protocol leaves empty if there is none.
+pub(super) fn given(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
 pub(crate) fn revocation(wire: v1::Revocation) -> Revocation {
-    let given = |text: String| Some(text).filter(|text| !text.is_empty());
     Revocation {
         reason: given(wire.reason),
         operator: given(wire.operator),
@@ -150,6 +154,8 @@ pub(super) fn node_status(wire: v1::StatusResponse) -> Result<NodeStatus, Decode
         state_hash: wire.state_hash,
         members: wire.members.into_iter().map(member).collect(),
         version: wire.version,
+        level: wire.level,
+        level_max: wire.level_max,
         uptime: Duration::from_millis(wire.uptime_ms),
         tls_expires_at: wire.tls_expires_at,
         access_file_hash: wire.access_file_hash,

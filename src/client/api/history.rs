@@ -10,8 +10,9 @@ use fencepost_proto::convert;
 use fencepost_proto::v1::{self, grant_record::Start};
 
 use super::Client;
-use super::convert::{DecodeError, next_page, required};
+use super::convert::{DecodeError, given, next_page, required, revocation};
 use crate::base::error::Error;
+use crate::base::outcome::Revocation;
 use crate::transport::method::History;
 
 /// The grants of one resource. Times are milliseconds since 1970 on the leader's wall clock, for display only.
@@ -42,6 +43,8 @@ pub struct GrantRecord {
     pub from: GrantStart,
     /// `None` while the grant is live.
     pub end: Option<GrantEnd>,
+    /// Set while the grant is live and its revocation is pending.
+    pub pending_revocation: Option<Revocation>,
 }
 
 /// When a grant started, in milliseconds since 1970 on the leader's wall clock.
@@ -63,6 +66,8 @@ pub struct GrantEnd {
     pub how: EndedHow,
     /// The operator's reason for a revocation, if given.
     pub reason: Option<String>,
+    /// Who has revoked the grant, as in [`Revocation::operator`].
+    pub operator: Option<String>,
 }
 
 impl Client {
@@ -146,6 +151,7 @@ fn record(wire: v1::GrantRecord) -> Result<GrantRecord, DecodeError> {
             Start::GrantedBeforeUnixMs(at) => GrantStart::Before(at),
         },
         end: wire.end.map(end).transpose()?,
+        pending_revocation: wire.pending_revocation.map(revocation),
     })
 }
 
@@ -153,6 +159,7 @@ fn end(wire: v1::GrantEnd) -> Result<GrantEnd, DecodeError> {
     Ok(GrantEnd {
         at_unix_ms: wire.at_unix_ms,
         how: convert::ended_how(wire.how)?,
-        reason: Some(wire.reason).filter(|reason| !reason.is_empty()),
+        reason: given(wire.reason),
+        operator: given(wire.operator),
     })
 }

@@ -17,6 +17,7 @@ pub(crate) mod locks;
 pub(crate) mod read;
 pub(crate) mod register;
 mod renew;
+pub(crate) mod revoke;
 pub(crate) mod status;
 pub(crate) mod ticket;
 pub(crate) mod watch;

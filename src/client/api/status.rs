@@ -162,6 +162,11 @@ pub struct NodeStatus {
     pub members: Vec<Member>,
     /// The software version of the node.
     pub version: String,
+    /// The level of its state, which says what commands the log may have. [`Client::finalize`](crate::Client::finalize)
+    /// raises it.
+    pub level: u32,
+    /// The highest level that the node supports; 0 for a node of 0.1.10.
+    pub level_max: u32,
     /// The time since the process started.
     #[serde(rename = "uptime_ms", serialize_with = "milliseconds")]
     pub uptime: Duration,

@@ -198,6 +198,8 @@ calls! {
 calls! {
     ClusterClient, needs_leader = true:
     Revoke = revoke(RevokeRequest) -> RevokeResponse, Idempotent;
+    BeginRevocation = begin_revocation(BeginRevocationRequest) -> BeginRevocationResponse, Idempotent;
+    Finalize = finalize(FinalizeRequest) -> FinalizeResponse, SlowIdempotent;
     RaiseFloor = raise_floor(RaiseFloorRequest) -> RaiseFloorResponse, Idempotent;
     AddNode = add_node(AddNodeRequest) -> AddNodeResponse, Never;
     Promote = promote(PromoteRequest) -> PromoteResponse, SlowIdempotent;

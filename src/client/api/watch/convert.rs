@@ -9,7 +9,7 @@ use fencepost_proto::convert;
 use fencepost_proto::v1::{self, WatchEventKind as Kind};
 
 use super::event::{Change, EventBatch, WatchEvent};
-use crate::api::convert::{DecodeError, required, revocation};
+use crate::api::convert::{DecodeError, given, required, revocation};
 use crate::base::cursor::Cursor;
 
 pub(super) fn cursor(wire: v1::Cursor) -> Result<Cursor, DecodeError> {
@@ -35,7 +35,7 @@ fn event(wire: v1::WatchEvent) -> Result<WatchEvent, DecodeError> {
         Ok(Change::Ended {
             token: convert::token(token)?,
             how,
-            reason: Some(reason).filter(|text| !text.is_empty()),
+            reason: given(reason),
         })
     };
     let change = match kind {
@@ -57,7 +57,7 @@ fn event(wire: v1::WatchEvent) -> Result<WatchEvent, DecodeError> {
             token: convert::token(token)?,
             revocation: revocation(v1::Revocation {
                 reason: wire.reason,
-                operator: wire.operator,
+                operator: wire.operator.clone(),
             }),
         },
         Kind::Queued => Change::Queued {
@@ -72,6 +72,7 @@ fn event(wire: v1::WatchEvent) -> Result<WatchEvent, DecodeError> {
         resource: ResourceName::new(wire.resource)?,
         holder: Holder::new(wire.holder)?,
         change,
+        operator: given(wire.operator),
         at_unix_ms: wire.at_unix_ms,
     })
 }

@@ -44,6 +44,8 @@ pub struct WatchEvent {
     pub holder: Holder,
     /// What happened.
     pub change: Change,
+    /// Who has revoked the grant, if the change is a revocation and the cluster has recorded a name.
+    pub operator: Option<String>,
     /// When it happened, in milliseconds since 1970 on the leader's wall clock. For display only.
     pub at_unix_ms: u64,
 }
