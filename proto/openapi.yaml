@@ -84,7 +84,9 @@ paths:
     post:
       operationId: release
       summary: Give a lock up
-      description: The call is safe to repeat, and never affects a later holder.
+      description: >-
+        The call is safe to repeat, and never affects a later holder. It also ends a grant whose revocation is pending; the
+        response is then `ended` with `revoked`.
       requestBody: { $ref: "#/components/requestBodies/HeldLease" }
       responses:
         "200":
@@ -439,6 +441,18 @@ components:
         renewals: { $ref: "#/components/schemas/Count" }
         granted_at_unix_ms: { $ref: "#/components/schemas/Count" }
         expires_at_unix_ms: { $ref: "#/components/schemas/Count" }
+        revocation:
+          description: Not null while a revocation is pending. The grant then ends when its holder releases it, or with its lease.
+          oneOf:
+            - $ref: "#/components/schemas/Revocation"
+            - type: "null"
+        finished: { type: boolean, description: "The work has ended, and only a minimum hold remains." }
+    Revocation:
+      type: object
+      required: [reason, operator]
+      properties:
+        reason: { type: [string, "null"], description: Null if the operator gave none. }
+        operator: { type: [string, "null"], description: The operator's name in the access file. Null without access control. }
 
     AcquireRefusal:
       oneOf:
@@ -503,7 +517,7 @@ components:
           enum: [waited_out, detached, withdrawn, superseded, null]
     Ended:
       type: object
-      description: The lock was granted, and this grant has ended.
+      description: The lock was granted, and this grant has ended or is revoked. Release a revoked one once your work has stopped.
       required: [outcome, message, how]
       properties:
         outcome: { type: string, enum: [ended] }

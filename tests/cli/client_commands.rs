@@ -62,7 +62,7 @@ async fn a_grant_is_shown_and_revoked() {
     let args = ["release", "jobs", token, "--holder", "you"];
     let advice = fencepost(&[&args[..], &["--endpoints", &endpoints]].concat()).await;
     advice.assert_reports("belongs to me: add --holder me");
-    assert_eq!(run(&["revoke", "jobs", token]).await.code, Some(0));
+    assert_eq!(run(&["revoke", "jobs", token, "--now"]).await.code, Some(0));
     let renewed = run(&["renew", "jobs", token, "--holder", "me"]).await;
     assert_eq!(renewed.code, Some(3));
     assert_eq!(renewed.json()["how"], "revoked");

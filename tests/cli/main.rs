@@ -46,6 +46,7 @@ mod output;
 mod queue;
 mod ready;
 mod recorded_sql;
+mod revoke;
 mod sample_configs;
 mod secured_node;
 mod security_warnings;

@@ -111,10 +111,10 @@ async fn renew_release_revoke_and_raise_floor_print_one_object() {
         released,
         json!({"outcome": "released", "resource": "jobs", "token": "65547"})
     );
-    let revoked = run_json(&node, &["revoke", "jobs", "65547", "--reason", "it hangs"]).await;
+    let revoked = run_json(&node, &["revoke", "jobs", "65547", "--now"]).await;
     assert_eq!(
         revoked,
-        json!({"outcome": "revoked", "resource": "jobs", "token": "65547"})
+        json!({"outcome": "revoked", "resource": "jobs", "token": "65547", "already": false, "successor": null})
     );
     let raised = run_json(&node, &["raise-floor", "5"]).await;
     assert_eq!(
@@ -130,7 +130,7 @@ async fn inspect_and_list_show_grants() {
     let mut grant = json!({
         "resource": "jobs", "holder": "me", "token": "65547", "term": 1, "index": 65_547, "ttl_ms": 30_000,
         "remaining_ms": 12_000, "renewals": 2, "granted_at_unix_ms": 1_700_000_000_000_u64,
-        "expires_at_unix_ms": 1_700_000_030_000_u64,
+        "expires_at_unix_ms": 1_700_000_030_000_u64, "revocation": null, "finished": false,
     });
     assert_eq!(
         inspected,

@@ -12,7 +12,7 @@ use fencepost_core::resource::{Holder, ResourceName};
 
 use crate::output::exit::{self, Failure, REFUSED};
 use crate::output::json::{EndedJson, HeldJson, LeftJson};
-use crate::output::{OutputFormat, console};
+use crate::output::{OutputFormat, console, stage};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::grant_notes::GrantNotes;
 use crate::session::granted::{self, GrantedJson};
@@ -113,7 +113,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         .map_err(|error| caller.report_error(&error, &retry_step(&args, &holder, &request)))?
     {
         AcquireOutcome::Granted(grant) => granted(&args, &caller, grant).await,
-        AcquireOutcome::HeldByOther(held) => refuse_held(&args, &caller, &held),
+        AcquireOutcome::HeldByOther(held) => refuse_held(&args, &caller, &held).await,
         AcquireOutcome::Ended(ended) => refuse_ended(&args, &caller, &ended),
         AcquireOutcome::LeftQueue(how) => refuse_left(&args, &caller, &holder, how).await,
     }
@@ -180,21 +180,36 @@ async fn granted(args: &Args, caller: &Caller, grant: AcquiredGrant) -> exit::Co
     granted::print_or_release(caller, &grant, lease, &flag, args.quiet).await
 }
 
-fn refuse_held(args: &Args, caller: &Caller, held: &HeldBy) -> exit::CommandResult {
+async fn refuse_held(args: &Args, caller: &Caller, held: &HeldBy) -> exit::CommandResult {
     if let (OutputFormat::Json, Some(token), Some(cluster)) =
         (caller.output, held.token, caller.client.cluster_id())
     {
         GrantNotes::new(&args.resource, token.value()).record_refusal(cluster);
     }
     let resource = quote(args.resource.as_str());
-    let failure = match &held.holder {
-        Some(holder) => Failure::new(REFUSED, format_args!("{resource} is held by {holder}")).hint(
-            format_args!(
-                "The lease ends in about {} unless it is renewed. Use --wait to wait for the resource.",
-                duration::human(held.remaining)
-            ),
-        ),
-        None => Failure::new(
+    // The refusal may name this very holder, which needs an explanation.
+    let grant = match args.take_over && caller.output == OutputFormat::Human {
+        true => queue::find_holder(caller, &args.resource).await,
+        false => None,
+    };
+    let revoked = grant.filter(|it| Some(it.token) == held.token && it.revocation.is_some());
+    let failure = match (&held.holder, revoked) {
+        (Some(holder), Some(grant)) => {
+            let message = format!("{resource} is held by {holder}{}", stage::remark(&grant));
+            Failure::new(REFUSED, message).hint(format_args!(
+                "A revoked grant cannot be taken over. It ends when it is released, or in about {}. Use --wait to wait for that.",
+                duration::human(grant.remaining)
+            ))
+        }
+        (Some(holder), None) => Failure::new(
+            REFUSED,
+            format_args!("{resource} is held by {holder}"),
+        )
+        .hint(format_args!(
+            "The lease ends in about {} unless it is renewed. Use --wait to wait for the resource.",
+            duration::human(held.remaining)
+        )),
+        (None, _) => Failure::new(
             REFUSED,
             format_args!("{resource} was held when this request was first sent"),
         )

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::output::json::{GrantJson, to_json};
 use crate::output::table::{Align, Columns};
-use crate::output::{OutputFormat, console, exit};
+use crate::output::{OutputFormat, console, exit, stage};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::page_size;
 use crate::text::duration;
@@ -17,7 +17,7 @@ use crate::text::shell::quote;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The column AGE shows how long ago the lock was granted. LEFT shows how soon its lease expires unless the holder \
-renews it.
+renews it. A remark after the holder says if a revocation is pending, or if only a minimum hold remains.
 
 Examples:
   fencepost list
@@ -33,7 +33,8 @@ pub(crate) struct Args {
     #[arg(long)]
     contended: bool,
 
-    /// List only locks that have been held for longer than this, such as 30m or 2h
+    /// List only locks that have been held for longer than this, such as 30m or 2h, except those of which only a
+    /// minimum hold remains
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     older_than: Option<Duration>,
 }
@@ -56,13 +57,18 @@ struct ListedJson<'a> {
 /// Prints each page as it arrives. A long list needs little memory, and `| head` ends it early.
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let mut token = None;
-    let (mut columns, mut count) = (None, 0_u64);
+    let (mut columns, mut count, mut finished) = (None, 0_u64, 0);
     let mut stdout = console::stdout(caller.output).buffered();
     loop {
         let page = read_page(&caller.client, &args, token.as_deref()).await;
         let (mut page, next) =
             page.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
-        page.retain(|listed| args.older_than.is_none_or(|min| listed.age > min));
+        if let Some(min) = args.older_than {
+            page.retain(|listed| listed.age > min);
+            finished += page
+                .extract_if(.., |listed| listed.grant.is_finished)
+                .count();
+        }
         for listed in &page {
             // The widths of the first page apply to the whole table.
             let columns = columns.get_or_insert_with(|| fit_columns(&page));
@@ -86,7 +92,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     match (caller.output, count) {
         (OutputFormat::Json, 0) => writeln!(stdout, "{{\"grants\":[]}}")?,
         (OutputFormat::Json, _) => writeln!(stdout, "]}}")?,
-        (OutputFormat::Human, 0) => writeln!(stdout, "{}", nothing_found(&args))?,
+        (OutputFormat::Human, 0) => writeln!(stdout, "{}", nothing_found(&args, finished))?,
         (OutputFormat::Human, _) => {}
     }
     stdout.flush()?;
@@ -122,16 +128,24 @@ fn held(locks: Vec<Lock>, now_unix_ms: u64) -> Vec<ListedGrant> {
     locks.into_iter().filter_map(listed).collect()
 }
 
-fn nothing_found(args: &Args) -> String {
+/// `finished` is the number of locks that `--older-than` has left out.
+fn nothing_found(args: &Args, finished: usize) -> String {
     let state = match (args.contended, args.older_than.map(duration::human)) {
         (false, None) => "is held".to_owned(),
         (true, None) => "has waiters".to_owned(),
         (false, Some(age)) => format!("has been held for longer than {age}"),
         (true, Some(age)) => format!("has waiters and has been held for longer than {age}"),
     };
+    let note = match finished {
+        0 => String::new(),
+        count => format!(
+            "\nLeft out: {} of which only a minimum hold remains.",
+            console::pluralize(count, "lock")
+        ),
+    };
     match args.prefix.as_str() {
-        "" => format!("Nothing {state}."),
-        prefix => format!("Nothing that begins with {} {state}.", quote(prefix)),
+        "" => format!("Nothing {state}.{note}"),
+        prefix => format!("Nothing that begins with {} {state}.{note}", quote(prefix)),
     }
 }
 
@@ -147,7 +161,7 @@ impl ListedGrant {
             duration::short(self.age),
             duration::human(self.grant.remaining),
             self.queue.to_string(),
-            self.grant.holder.to_string(),
+            format!("{}{}", self.grant.holder, stage::remark(&self.grant)),
         ]
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fencepost::{Error, ReleaseOutcome, Ticket};
+use fencepost_core::grant::EndedHow;
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::TokenValue;
 
@@ -95,7 +96,12 @@ async fn report(
             &grant.json("released"),
         ),
         ReleaseOutcome::Ended(ended) => {
-            grant.refuse_ended(caller, &ended, "There was nothing to release.")
+            let next = match ended.how {
+                // This call may have ended a pending revocation.
+                EndedHow::Revoked => "The grant has ended, so the next holder can begin.",
+                _ => "There was nothing to release.",
+            };
+            grant.refuse_ended(caller, &ended, next)
         }
         ReleaseOutcome::Unknown => {
             grant

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use fencepost::{RenewOutcome, Renewal};
-use fencepost_core::grant::Ttl;
+use fencepost_core::grant::{EndedHow, Ttl};
 use fencepost_core::resource::ResourceName;
 use fencepost_core::token::TokenValue;
 
@@ -13,6 +13,7 @@ use crate::session::caller::{Caller, NextStep};
 use crate::session::holder;
 use crate::session::target_grant::{ActionJson, REPEAT_ADVICE, TargetGrant};
 use crate::text::duration::{self, millis};
+use crate::text::shell::quote;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -88,6 +89,16 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
                 ..grant.json("renewed")
             };
             caller.print(&human, &json)
+        }
+        RenewOutcome::Ended(ended) if ended.how == EndedHow::Revoked => {
+            let next = format!(
+                "Stop using the resource. Then release it, because the next holder may wait for that:\n  \
+                 fencepost release {} {} --holder {}",
+                grant.name(),
+                args.token,
+                quote(holder.as_str())
+            );
+            grant.refuse_ended(&caller, &ended, &next)
         }
         RenewOutcome::Ended(ended) => grant.refuse_ended(
             &caller,

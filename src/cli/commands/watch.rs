@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::os::stop_signals::StopSignals;
 use crate::output::json::to_json;
-use crate::output::{OutputFormat, console, exit};
+use crate::output::{OutputFormat, console, exit, stage};
 use crate::session::caller::{Caller, NextStep};
 use crate::text::duration::{self, millis};
 use crate::text::shell::quote;
@@ -92,7 +92,7 @@ fn watch_options(args: &Args) -> Result<WatchOptions, exit::Failure> {
     } else {
         WatchOptions::prefix(args.prefix.as_str())
     };
-    let options = options.renewals(args.renewals);
+    let options = options.renewals(args.renewals).pending_revocations(true);
     Ok(match args.after {
         Some(cursor) => options.after(cursor),
         None => options,
@@ -146,9 +146,9 @@ fn describe(event: &WatchEvent) -> String {
                 duration::human(lease.as_duration())
             )
         }
-        Change::Ended { token, reason, .. } => {
-            let reason = reason.as_ref().map(|text| format!(", because: {text}"));
-            format!("token {token}{}", reason.unwrap_or_default())
+        Change::Ended { token, .. } | Change::RevocationPending { token, .. } => {
+            let details = stage::attribution(event.operator.as_deref(), reason(&event.change));
+            format!("token {token}{details}")
         }
         Change::Queued { position } => format!("position {position} in the queue"),
         Change::LeftQueue { .. } => "left the queue".to_owned(),
@@ -161,6 +161,14 @@ fn describe(event: &WatchEvent) -> String {
         quote(event.resource.as_str()),
         event.holder
     )
+}
+
+fn reason(change: &Change) -> Option<&str> {
+    match change {
+        Change::Ended { reason, .. } => reason.as_deref(),
+        Change::RevocationPending { revocation, .. } => revocation.reason.as_deref(),
+        _ => None,
+    }
 }
 
 /// An event, or a progress mark. Fields that an event does not have are omitted.
@@ -183,6 +191,8 @@ struct EventJson<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    operator: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     at_unix_ms: Option<u64>,
 }
 
@@ -194,6 +204,8 @@ impl<'a> EventJson<'a> {
             resource: Some(event.resource.as_str()),
             holder: Some(event.holder.as_str()),
             token: event.change.token().map(|token| token.to_string()),
+            reason: reason(&event.change),
+            operator: event.operator.as_deref(),
             at_unix_ms: Some(event.at_unix_ms),
             ..Self::default()
         };
@@ -205,7 +217,6 @@ impl<'a> EventJson<'a> {
                 json.after_wait = Some(*after_wait);
             }
             Change::Renewed { lease, .. } => json.lease_ms = Some(lease.as_ms()),
-            Change::Ended { reason, .. } => json.reason = reason.as_deref(),
             Change::Queued { position } => json.position = Some(*position),
             _ => {}
         }

@@ -1,6 +1,6 @@
 //! The JSON objects that several commands print. An object of a single command is defined in that command.
 
-use fencepost::{EndedGrant, HeldBy, LiveGrant};
+use fencepost::{EndedGrant, HeldBy, LiveGrant, Revocation};
 use fencepost_core::grant::LeftHow;
 use serde::Serialize;
 
@@ -25,6 +25,24 @@ pub(crate) struct GrantJson<'a> {
     renewals: u64,
     granted_at_unix_ms: u64,
     expires_at_unix_ms: u64,
+    revocation: Option<RevocationJson<'a>>,
+    finished: bool,
+}
+
+/// A pending revocation.
+#[derive(Serialize)]
+pub(crate) struct RevocationJson<'a> {
+    reason: Option<&'a str>,
+    operator: Option<&'a str>,
+}
+
+impl<'a> RevocationJson<'a> {
+    pub(crate) fn new(revocation: &'a Revocation) -> Self {
+        Self {
+            reason: revocation.reason.as_deref(),
+            operator: revocation.operator.as_deref(),
+        }
+    }
 }
 
 impl<'a> GrantJson<'a> {
@@ -40,6 +58,8 @@ impl<'a> GrantJson<'a> {
             renewals: grant.renewals,
             granted_at_unix_ms: grant.granted_at_unix_ms,
             expires_at_unix_ms: grant.expires_at_unix_ms,
+            revocation: grant.revocation.as_ref().map(RevocationJson::new),
+            finished: grant.is_finished,
         }
     }
 }

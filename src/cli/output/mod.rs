@@ -4,9 +4,9 @@
 //! standard error as text. Write both through [`console`], which escapes control characters in text from other
 //! machines. A command does not print its failure: it returns an [`exit::Failure`].
 //!
-//! [`table`] aligns columns, and [`json`] and [`usage`] have the objects that several commands print. `node` is for the
-//! commands that run nodes. Scripts depend on exit codes and JSON fields, so never remove one or change its
-//! meaning.
+//! [`table`] aligns columns, [`stage`] describes revoked and finished grants, and [`json`] and [`usage`] have the objects
+//! that several commands print. `node` is for the commands that run nodes. Scripts depend on exit codes and JSON fields, so
+//! never remove one or change its meaning.
 
 pub(crate) mod console;
 #[cfg_attr(
@@ -17,6 +17,7 @@ pub(crate) mod exit;
 pub(crate) mod json;
 #[cfg(feature = "node")]
 pub(crate) mod node;
+pub(crate) mod stage;
 pub(crate) mod table;
 pub(crate) mod unoptimized;
 pub(crate) mod usage;

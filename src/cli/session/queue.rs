@@ -16,7 +16,7 @@ use super::parts;
 use super::shared_lock::{SharedGrants, Side};
 use crate::os::stop_signals::StopSignals;
 use crate::output::exit::{Failure, UNAVAILABLE};
-use crate::output::{OutputFormat, console};
+use crate::output::{OutputFormat, console, stage};
 use crate::text::duration;
 use crate::text::shell::quote;
 
@@ -235,15 +235,17 @@ pub(crate) async fn list_slot_holders(
 /// A sentence about one slot of a semaphore.
 pub(crate) fn slot_held_by(grant: &LiveGrant) -> String {
     format!(
-        "{} is held by {}",
+        "{} is held by {}{}",
         quote(grant.resource.as_str()),
-        grant.holder
+        grant.holder,
+        stage::remark(grant)
     )
 }
 
 /// The end of a message that names the holder, if it is known.
 pub(crate) fn held_by(grant: Option<&LiveGrant>) -> String {
-    let text = grant.map(|grant| format!(": it is held by {}", grant.holder));
+    let text =
+        grant.map(|grant| format!(": it is held by {}{}", grant.holder, stage::remark(grant)));
     text.unwrap_or_default()
 }
 

@@ -49,7 +49,11 @@ async fn nodes_and_their_logs_agree_after_a_rotation_and_a_restart() {
     fs::rename(cluster.layout.audit_log(1), &rotated).unwrap();
     run(&cluster, &["release", "jobs", &anna, "--holder", "anna"]).await;
     let ben = acquire(&cluster, "ben").await;
-    run(&cluster, &["revoke", "jobs", &ben, "--reason", "it hangs"]).await;
+    run(
+        &cluster,
+        &["revoke", "jobs", &ben, "--now", "--reason", "it hangs"],
+    )
+    .await;
     let before = run(&cluster, &["history", "jobs", "--since", "12h"]).await;
     let [first, second] = &before["grants"].as_array().unwrap()[..] else {
         panic!("{before}");

@@ -78,7 +78,7 @@ async fn a_name_is_not_called_free_if_its_parts_cannot_be_read() {
 async fn history_and_revoke_name_the_resources_of_a_shared_lock() {
     let follow_advice = |resource| {
         format!(
-            "token=$(take {resource} ann); fencepost revoke $R $token 2>log || test $? = 3
+            "token=$(take {resource} ann); fencepost revoke $R $token --now 2>log || test $? = 3
             $(grep -o 'fencepost revoke .*' log) >/dev/null; fencepost inspect $R/{resource}"
         )
     };

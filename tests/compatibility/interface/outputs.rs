@@ -70,9 +70,9 @@ fn use_locks(session: &mut Session) {
     }
     let acquire = format!("acquire a -H anna --request-id {}", "1".repeat(32));
     let token = &session.run("acquire", &acquire)["token"];
-    session.run("revoke", &format!("revoke a {token} --reason test"));
-    session.run("revoke, ended", &format!("revoke a {old}"));
-    session.run("revoke, unknown", "revoke a 1");
+    session.run("revoke", &format!("revoke a {token} --now --reason test"));
+    session.run("revoke, ended", &format!("revoke a {old} --now"));
+    session.run("revoke, unknown", "revoke a 1 --now");
     session.run("acquire, ended", &acquire);
     session.run("acquire, id reused", &format!("{acquire} --ttl 2h"));
     session.shell.text("acquire a --ttl 100ms");
@@ -239,7 +239,7 @@ fn inspection_and_slots_keep_their_fields() {
     let token = &session.shell.json("acquire a -H anna")["token"];
     session
         .shell
-        .text(&format!("revoke a {token} --reason test"));
+        .text(&format!("revoke a {token} --now --reason test"));
     session.shell.text("acquire a -H anna --ttl 1h");
     let _waiter = session
         .shell
@@ -415,7 +415,7 @@ fn shared_clusters_keep_their_fields() {
     assert_nothing_vanished("metrics-access.txt", &metrics(&lines.join("\n")));
 
     session.run("revoke --prefix, dry run", "revoke --prefix a --dry-run");
-    session.run("revoke --caller", "revoke --caller app --yes");
+    session.run("revoke --caller", "revoke --caller app --yes --now");
     session.run("revoke --prefix, no match", "revoke --prefix a --yes");
     assert_nothing_vanished("json-callers.txt", &session.offered);
 }

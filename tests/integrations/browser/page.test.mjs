@@ -210,9 +210,32 @@ test("a semaphore and a shared lock show who works and who waits", async (t) => 
   await page.fill("#search", "catalog/e");
   await lists(page, ["catalog/exclusive"]);
   await shows(page, "#locks tr", "waiting collector");
-  await cluster.run("revoke", "catalog/shared/7", token);
+  await cluster.run("revoke", "--now", "catalog/shared/7", token);
   await shows(page, "#lock .facts", "Holdercollector");
   await page.locator("#locks td .tag").waitFor({ state: "detached" });
+});
+
+test("a lock says that its revocation is pending, or that only a minimum hold remains", async (t) => {
+  const cluster = await startCluster(t, "hold = ['billing/']");
+  const reason = "<b>it hangs</b>";
+  const token = await acquire(cluster, "invoices", "worker-1", "1h");
+  await cluster.run("hold", "report", "--at-least", "20h", "--", "true");
+  cluster.background("revoke", "invoices", token, "--reason", reason);
+  const page = await open(t, (await cluster.ui()).url);
+  await shows(page, "#locks tr", /invoices.*revoking/);
+  await shows(page, "#locks tr", /report.*finished/);
+  await shows(page, ".events tr", /revoking.*invoices/);
+
+  await resources(page).last().click();
+  await shows(page, ".facts", "Only a minimum hold remains");
+  await resources(page).first().click();
+  await shows(page, ".facts", `Revoked by ops. Reason: ${reason}`);
+  await shows(page, ".history .kind", "revoking");
+  await screenshot(page, "revoking");
+
+  await cluster.run("revoke", "--now", "invoices", token);
+  await shows(page, ".history .kind", "revoked");
+  await shows(page, ".history .remark", `Revoked by ops. Reason: ${reason}`);
 });
 
 test("a busy cluster shows the longest queues first, and who held a lock", async (t) => {
@@ -229,7 +252,7 @@ test("a busy cluster shows the longest queues first, and who held a lock", async
   await cluster.run("wait", report);
   const stuck = await acquire(cluster, report, "batch-4:1187");
   await enqueue(cluster, "leader/scheduler", ["scheduler-1:81", "scheduler-2:79"]);
-  await cluster.run("revoke", report, stuck, "--reason", "stuck on a full disk");
+  await cluster.run("revoke", "--now", report, stuck, "--reason", "stuck on a full disk");
   const done = await acquire(cluster, report, "batch-1:3355");
   await enqueue(cluster, "db/orders/migration", ["deploy-8:2304"]);
   await cluster.run("release", report, "--holder", "batch-1:3355", done);
@@ -348,7 +371,7 @@ test("names stay text, and long ones fit a narrow window", async (t) => {
   const cluster = await startCluster(t);
   const [script, image, long] = ["<script>alert(1)</script>", '"><img src=x onerror=alert(2)>', "w".repeat(160)];
   const reserved = "a&lock=b #c+d%20\u202Eexe";
-  await cluster.run("revoke", script, await acquire(cluster, script, image), "--reason", script);
+  await cluster.run("revoke", "--now", script, await acquire(cluster, script, image), "--reason", script);
   await acquire(cluster, script, image);
   await enqueue(cluster, script, [script]);
   await acquire(cluster, reserved, "worker-1");

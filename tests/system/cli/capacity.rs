@@ -236,7 +236,7 @@ async fn each_scenario_of_bench_needs_only_the_right_that_the_page_names() {
     for (name, options) in scenarios {
         // The next scenario must not meet the leases that this one leaves.
         let bench = format!("fencepost bench {name} {options} --output json");
-        let revoke = "fencepost revoke --prefix bench/ --yes >&2";
+        let revoke = "fencepost revoke --prefix bench/ --yes --now >&2";
         let script = format!(". prod/app.env; {bench}; . prod/ops.env; {revoke}");
         let report: serde_json::Value = cluster.output(&script).await.parse().unwrap();
         assert_eq!(report["operation"], name);

@@ -1,12 +1,13 @@
 //! `fencepost cluster`: sets up a cluster, and shows and changes its members and its leader.
 //!
 //! [`status`] and [`safe_to_stop`] only read, and take their verdict from [`crate::session::health`]. [`form`],
-//! [`members`], [`remove`] and [`replace`] make changes. [`node_name`] finds the member that an argument means.
+//! [`finalize`], [`members`], [`remove`] and [`replace`] make changes. [`node_name`] finds the member that an argument means.
 //! [`catch_up`] waits for a new node, [`stall`] says why that makes no progress, and [`confirm_move`] confirms a new
 //! address. [`security`] compares the files of the nodes. `setup` has the commands that only write files.
 
 mod catch_up;
 mod confirm_move;
+mod finalize;
 mod form;
 mod members;
 mod node_name;
@@ -80,6 +81,8 @@ enum ClusterCommand {
     UpdateNode(members::UpdateArgs),
     /// Transfer leadership to another node
     TransferLeader(members::TransferArgs),
+    /// Enable the features of a new version after an upgrade; rules out a downgrade
+    Finalize(finalize::Args),
 }
 
 impl ClusterCommand {
@@ -155,5 +158,6 @@ async fn call(
         ClusterCommand::ReplaceNode(args) => replace::run(args, caller).await,
         ClusterCommand::UpdateNode(args) => members::update(args, caller).await,
         ClusterCommand::TransferLeader(args) => members::transfer(args, caller).await,
+        ClusterCommand::Finalize(finalize::Args {}) => finalize::run(caller).await,
     }
 }

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use fencepost::{Member, NodeStatus};
 use serde::Serialize;
 
-use super::{quotas, security};
+use super::{finalize, quotas, security};
 use crate::output::OutputFormat;
 use crate::output::console;
 use crate::output::exit::{self, Failure, REFUSED};
@@ -51,6 +51,7 @@ pub(super) async fn run(
         nodes: health.members.iter().map(NodeJson::new).collect(),
         disagree_at_index: disagreement_index,
         failures_survived: health.failures_survived(),
+        finalize_due: finalize::is_due(&health),
         problems: health.problems().collect(),
         warnings: &warnings,
     };
@@ -115,6 +116,10 @@ fn table(health: &Health, disagreement_index: Option<u64>) -> String {
             "\nWith one more voter, the cluster would survive one more failure: see `fencepost cluster {command} --help`."
         );
     }
+    if finalize::is_due(health) {
+        text += "\nAll nodes are upgraded. To enable the new features, run `fencepost cluster finalize`.\n\
+                 After that, you cannot downgrade.\n";
+    }
     for problem in health.problems() {
         let _ = writeln!(text, "\n{problem}");
     }
@@ -158,6 +163,7 @@ struct ClusterJson<'a> {
     nodes: Vec<NodeJson<'a>>,
     disagree_at_index: Option<u64>,
     failures_survived: Option<usize>,
+    finalize_due: bool,
     problems: Vec<String>,
     warnings: &'a [String],
 }

@@ -101,7 +101,13 @@ async fn from_cluster(query: &Query, caller: Caller) -> exit::CommandResult {
 }
 
 fn past_grant(record: GrantRecord) -> PastGrant {
-    let end = record.end;
+    let (end, pending) = (record.end, record.pending_revocation);
+    let revocation_pending = pending.is_some();
+    let (reason, operator) = match (&end, pending) {
+        (Some(end), _) => (end.reason.clone(), end.operator.clone()),
+        (None, Some(pending)) => (pending.reason, pending.operator),
+        (None, None) => (None, None),
+    };
     PastGrant {
         holder: record.holder.to_string(),
         token: record.token.to_string(),
@@ -113,6 +119,8 @@ fn past_grant(record: GrantRecord) -> PastGrant {
         how: end
             .as_ref()
             .map_or(Ending::Held, |end| Ending::Ended(end.how)),
-        reason: end.and_then(|end| end.reason),
+        revocation_pending,
+        reason,
+        operator,
     }
 }

@@ -45,6 +45,12 @@ fn write_grants(out: &mut impl Write, report: &HistoryReport) -> io::Result<()> 
     writeln!(out, "{}", columns.row(&rows[0]))?;
     for (row, grant) in rows[1..].iter().zip(&report.grants) {
         writeln!(out, "{}", columns.row(row))?;
+        if grant.revocation_pending {
+            writeln!(out, "  revocation pending")?;
+        }
+        if let Some(operator) = &grant.operator {
+            writeln!(out, "  operator: {operator}")?;
+        }
         if let Some(reason) = &grant.reason {
             writeln!(out, "  reason: {reason}")?;
         }

@@ -50,7 +50,11 @@ pub(super) struct PastGrant {
     /// `None` if nothing shows that the grant has ended.
     pub(super) to: Option<Time>,
     pub(super) how: Ending,
+    /// The grant is revoked, and nothing shows that it has ended.
+    pub(super) revocation_pending: bool,
+    /// Of its revocation, pending or not.
     pub(super) reason: Option<String>,
+    pub(super) operator: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy)]

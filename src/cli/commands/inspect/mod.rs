@@ -4,14 +4,14 @@ mod parts;
 
 use std::time::Duration;
 
-use fencepost::{CallerIdentity, Waiter};
+use fencepost::{CallerIdentity, LiveGrant, Waiter};
 use fencepost_core::resource::ResourceName;
 use parts::{SemaphoreJson, SharedLockJson};
 use serde::Serialize;
 
 use crate::output::json::GrantJson;
 use crate::output::table::{Align, Columns};
-use crate::output::{OutputFormat, exit};
+use crate::output::{OutputFormat, exit, stage};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::parts::{Parts, QueuedLock, slots_prefix, unreadable_note};
 use crate::session::permissions::{self, may_read};
@@ -87,6 +87,20 @@ fn parts_alone(identity: Option<&CallerIdentity>, name: &ResourceName, parts: &P
     format!("You may not read {name} itself.\n\n{sections}")
 }
 
+/// Returns the lines that follow the holder's name, or nothing if the holder works.
+fn explain_stage(grant: &LiveGrant) -> String {
+    match &grant.revocation {
+        Some(it) => format!(
+            "\nIts revocation is pending{}.\nThe lock passes on when the holder releases it, or when the lease ends.",
+            stage::attribution(it.operator.as_deref(), it.reason.as_deref())
+        ),
+        None if grant.is_finished => {
+            "\nIts work has finished. Only a minimum hold remains, which keeps it from running again too soon.".to_owned()
+        }
+        None => String::new(),
+    }
+}
+
 impl QueuedLock {
     fn summary(&self, resource: &ResourceName) -> String {
         let (name, queue) = (quote(resource.as_str()), self.waiters.len());
@@ -106,8 +120,14 @@ impl QueuedLock {
                 format!("{count}, the last at {}", self.time_with_age(last))
             }
         };
+        let explanation = explain_stage(grant);
+        let unless = if explanation.is_empty() {
+            ", unless renewed"
+        } else {
+            ""
+        };
         format!(
-            "{name} is held by {}.\n\n  token     {}\n  since     {}\n  lease     {} of {} left, unless renewed\n  \
+            "{name} is held by {}.{explanation}\n\n  token     {}\n  since     {}\n  lease     {} of {} left{unless}\n  \
              renewals  {renewals}\n  waiting   {queue}",
             grant.holder,
             grant.token,

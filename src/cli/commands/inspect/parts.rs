@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::WaiterJson;
 use crate::output::json::GrantJson;
+use crate::output::stage;
 use crate::output::table::{Align, Columns};
 use crate::session::parts::{Parts, Semaphore, SharedCaller, SharedLock};
 use crate::session::queue::slot_held_by;
@@ -27,8 +28,14 @@ fn shared_text(name: &str, lock: &SharedLock) -> String {
             caller.state.to_owned(),
             caller.side,
             duration::short(Duration::from_millis(caller.age_ms)),
-            caller.token.map_or("-".to_owned(), |it| it.to_string()),
-            caller.holder.to_string(),
+            caller
+                .grant
+                .map_or("-".to_owned(), |it| it.token.to_string()),
+            format!(
+                "{}{}",
+                caller.holder,
+                caller.grant.map(stage::remark).unwrap_or_default()
+            ),
         ]
     };
     let mut rows = vec![["STATE", "SIDE", "AGE", "TOKEN", "HOLDER"].map(str::to_owned)];

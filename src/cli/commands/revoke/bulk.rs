@@ -1,4 +1,4 @@
-//! The steps of `revoke --prefix` and `--caller`: list, ask, revoke, and look at what remains.
+//! The steps of `revoke --prefix` and `--caller`: list, ask, revoke, wait, and look at what remains.
 
 use std::cell::Cell;
 use std::io::{self, Write};
@@ -7,18 +7,21 @@ use std::time::Duration;
 
 use fencepost::{Client, Error};
 use fencepost_core::limits::LIVE_GRANTS_MAX;
-use fencepost_core::resource::RevokeReason;
 
+use super::listed::ListedGrants;
 use super::report::{Ending, Report};
+use super::revoker::{Revoker, refuse_unfinalized};
 use super::scan::{self, Scan};
 use super::selection::Selection;
 use super::survey::Survey;
 use super::sweep::{Stop, Sweep, Tally};
+use super::wait::{self, Pending};
 use super::waiters;
 use crate::os::stop_signals::StopSignals;
 use crate::output::console::{self, ProgressLine, pluralize};
 use crate::output::exit::{self, Failure, REFUSED, USAGE};
 use crate::session::caller::{Caller, NextStep};
+use crate::text::duration;
 
 /// The most calls in flight: enough to fill group commits, and few enough that other callers wait little behind them.
 const CALLS_MAX: usize = 128;
@@ -42,7 +45,7 @@ pub(super) async fn run(
     caller: &Caller,
     selection: &Selection,
     mode: Mode,
-    reason: Option<&RevokeReason>,
+    revoker: Revoker<'_>,
 ) -> exit::CommandResult {
     if mode == Mode::Ask && !console::is_interactive() {
         let message =
@@ -53,7 +56,7 @@ pub(super) async fn run(
     let mut signals = StopSignals::listen()?;
     let mut report = Report::new(selection);
     let plan = tokio::select! {
-        plan = list(caller, mode, &mut report) => plan?,
+        plan = list(caller, mode, revoker, &mut report) => plan?,
         code = signals.recv() => return report.print(caller, Ending::Stopped(Stop::Signal(code))),
     };
     let ending = match mode {
@@ -62,7 +65,7 @@ pub(super) async fn run(
         _ if report.survey.listed == 0 => Ending::Stopped(Stop::CutShort),
         _ => match confirm(&report, mode, &mut signals).await? {
             Some(ending) => ending,
-            None => match revoke(&caller.client, &plan, reason, &mut report, &mut signals).await {
+            None => match revoke(&caller.client, &plan, revoker, &mut report, &mut signals).await {
                 Ok(()) => Ending::Revoked,
                 Err(stop) => Ending::Stopped(stop),
             },
@@ -77,8 +80,13 @@ struct Plan {
     calls_max: usize,
 }
 
-/// Checks the permission, and makes the first pass.
-async fn list(caller: &Caller, mode: Mode, report: &mut Report<'_>) -> Result<Plan, Failure> {
+/// Checks the permission and the level, and makes the first pass.
+async fn list(
+    caller: &Caller,
+    mode: Mode,
+    revoker: Revoker<'_>,
+    report: &mut Report<'_>,
+) -> Result<Plan, Failure> {
     let (client, selection) = (&caller.client, report.selection);
     let failed = |error: Error| caller.report_error(&error, &NextStep::none());
     let identity = client.who_am_i().await.map_err(failed)?;
@@ -93,6 +101,9 @@ async fn list(caller: &Caller, mode: Mode, report: &mut Report<'_>) -> Result<Pl
     }
     let found = scan::find_bound(client, selection.prefix()).await;
     let (bound, status) = found.map_err(failed)?;
+    if status.level == 0 && !revoker.now && mode != Mode::DryRun {
+        return Err(refuse_unfinalized(caller));
+    }
     let share = usize::try_from(status.calls_max / CALLS_SHARE).unwrap_or(usize::MAX);
     let plan = Plan {
         bound,
@@ -155,11 +166,11 @@ async fn confirm(
     Ok(Some(ending))
 }
 
-/// Makes the second pass, and then counts what the selection has gained meanwhile.
+/// Makes the second pass, waits for the holders, and then counts what the selection has gained meanwhile.
 async fn revoke(
     client: &Client,
     plan: &Plan,
-    reason: Option<&RevokeReason>,
+    revoker: Revoker<'_>,
     report: &mut Report<'_>,
     signals: &mut StopSignals,
 ) -> Result<(), Stop> {
@@ -168,8 +179,7 @@ async fn revoke(
     let tally = Cell::new(report.tally);
     let sweep = Sweep {
         client,
-        selection,
-        reason,
+        revoker,
         calls_max: plan.calls_max,
         tally: &tally,
     };
@@ -177,11 +187,15 @@ async fn revoke(
         let done = tally.get().revoked + tally.get().already_ended;
         format!("Revoking: {done} of {listed} ({} %).", done * 100 / listed)
     };
-    let swept = with_progress(sweep.run(&report.survey, plan.bound, signals), line).await;
+    let grants = ListedGrants::new(selection, &report.survey, plan.bound);
+    let swept = with_progress(sweep.run(grants, signals), line).await;
     report.tally = tally.get();
     swept?;
     if !report.survey.is_complete {
         return Err(Stop::CutShort);
+    }
+    if report.tally.pending.count > 0 {
+        wait_for_holders(client, plan, report, signals).await?;
     }
     tokio::select! {
         code = signals.recv() => return Err(Stop::Signal(code)),
@@ -192,6 +206,48 @@ async fn revoke(
         },
     }
     Ok(())
+}
+
+/// Waits until the revoked grants have ended, and prints their number whenever it has changed.
+async fn wait_for_holders(
+    client: &Client,
+    plan: &Plan,
+    report: &mut Report<'_>,
+    signals: &mut StopSignals,
+) -> Result<(), Stop> {
+    let first = report.tally.pending;
+    let mut progress = ProgressLine::default();
+    progress.show(format!(
+        "The revocation of {} is pending.\n{}",
+        pluralize(first.count, "grant"),
+        first.announcement("the holders")
+    ));
+    let (mut shown_count, mut shown_at) = (first.count, client.now());
+    let read = async || -> Result<Pending, Error> {
+        let mut listed = ListedGrants::new(report.selection, &report.survey, plan.bound);
+        let mut left = Pending::default();
+        while let Some(grants) = listed.next(client).await? {
+            left = grants
+                .iter()
+                .fold(left, |left, grant| left.and(grant.remaining));
+        }
+        if listed.is_cut_short() {
+            // The unread pages may have all the others.
+            left.count = report.tally.pending.count;
+        }
+        report.tally.pending = left;
+        let is_due = client.now().since(shown_at) >= PROGRESS_INTERVAL;
+        if is_due && left.count > 0 && left.count != shown_count {
+            (shown_count, shown_at) = (left.count, client.now());
+            let (all, remaining) = (first.count, duration::human(left.remaining));
+            progress.show(format!(
+                "Waiting for {shown_count} of {all}, for up to {remaining}."
+            ));
+        }
+        Ok(left)
+    };
+    let waited = wait::until_ended(client, first, signals, read).await;
+    waited.map_err(Stop::Waiting)
 }
 
 /// Runs `work`, and prints `line` at intervals.

@@ -12,6 +12,7 @@ use crate::output::OutputFormat;
 use crate::output::console::pluralize;
 use crate::output::exit::{self, Failure, REFUSED, UNAVAILABLE, UNKNOWN_OUTCOME};
 use crate::output::json::GrantJson;
+use crate::output::stage;
 use crate::output::table::{Align, Columns};
 use crate::session::caller::{Caller, NextStep};
 use crate::text::duration;
@@ -57,6 +58,7 @@ struct ReportJson<'a> {
     sample: Vec<GrantJson<'a>>,
     #[serde(flatten)]
     tally: Tally,
+    pending: u64,
     newer: Option<u64>,
     waiters: Option<u64>,
 }
@@ -110,6 +112,11 @@ impl<'a> Report<'a> {
                     failure.hint("Stop the program that takes them."),
                 )
             }
+            Stop::Waiting(end) => {
+                let (outcome, failure) = end.into_failure();
+                let _ = caller.print(&self.account(), &self.json(Some(outcome)));
+                return failure;
+            }
             Stop::Failed(error) => {
                 if caller.output == OutputFormat::Human {
                     let _ = caller.print(&self.account(), &());
@@ -129,6 +136,7 @@ impl<'a> Report<'a> {
             complete: self.survey.is_complete,
             sample: self.survey.sample.iter().map(GrantJson::new).collect(),
             tally: self.tally,
+            pending: self.tally.pending.count,
             newer: self.newer,
             waiters: self.waiters,
         }
@@ -176,6 +184,10 @@ impl<'a> Report<'a> {
             pluralize(listed, "grant")
         );
         for (count, what) in [
+            (
+                tally.pending.count,
+                "of the revoked grants may not have ended yet",
+            ),
             (tally.already_ended, "had already ended"),
             (tally.unknown, "may or may not have been revoked"),
             (tally.left, "may still be held"),
@@ -214,7 +226,7 @@ fn sample_table(survey: &Survey) -> String {
             grant.resource.to_string(),
             grant.token.to_string(),
             duration::human(grant.remaining),
-            grant.holder.to_string(),
+            format!("{}{}", grant.holder, stage::remark(grant)),
         ]
     };
     let mut rows = vec![header];

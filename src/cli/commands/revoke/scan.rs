@@ -110,6 +110,8 @@ mod tests {
             renewals: 0,
             granted_at_unix_ms: 0,
             expires_at_unix_ms: 0,
+            revocation: None,
+            is_finished: false,
         };
         Page {
             grants: tokens.iter().map(grant).collect(),

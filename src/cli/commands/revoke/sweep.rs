@@ -2,20 +2,18 @@
 
 use std::cell::Cell;
 
-use fencepost::{Client, Error, LiveGrant, RevokeOutcome};
-use fencepost_core::limits::LIVE_GRANTS_MAX;
-use fencepost_core::resource::RevokeReason;
+use fencepost::{Client, Error, LiveGrant, RevokeOutcome, RevokeReport};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use serde::Serialize;
 
-use super::scan::Scan;
-use super::selection::Selection;
-use super::survey::Survey;
+use super::listed::ListedGrants;
+use super::revoker::Revoker;
+use super::wait::{Pending, WaitEnd};
 use crate::os::stop_signals::StopSignals;
 use crate::output::console::{ProgressLine, pluralize};
 
-/// What has become of the listed grants. The sum of the fields is their number, at any time.
+/// What has become of the listed grants. The sum of the four counts is their number, at any time.
 #[derive(Clone, Copy, Default, Serialize)]
 pub(super) struct Tally {
     pub(super) revoked: u64,
@@ -25,6 +23,9 @@ pub(super) struct Tally {
     pub(super) unknown: u64,
     /// No call was made, or it had no effect.
     pub(super) left: u64,
+    /// Those of `revoked` that had not ended when the command last saw them.
+    #[serde(skip)]
+    pub(super) pending: Pending,
 }
 
 impl Tally {
@@ -45,9 +46,16 @@ impl Tally {
         self
     }
 
-    fn after_answer(mut self, answer: &Result<RevokeOutcome, Error>) -> Self {
+    fn after_answer(mut self, answer: &Result<RevokeReport, Error>) -> Self {
         self.unknown -= 1;
-        *match answer {
+        if let Ok(RevokeReport {
+            pending: Some(pending),
+            ..
+        }) = answer
+        {
+            self.pending = self.pending.and(pending.remaining);
+        }
+        *match answer.as_ref().map(|report| report.outcome) {
             Ok(RevokeOutcome::Revoked) => &mut self.revoked,
             Ok(RevokeOutcome::Ended(_) | RevokeOutcome::Unknown) => &mut self.already_ended,
             Err(error) if error.can_have_had_effect() => &mut self.unknown,
@@ -70,45 +78,33 @@ pub(super) enum Stop {
     Failed(Error),
     /// A pass has given up, because the list kept growing.
     CutShort,
+    /// All grants are revoked, but some may not have ended.
+    Waiting(WaitEnd),
 }
 
 pub(super) struct Sweep<'a> {
     pub(super) client: &'a Client,
-    pub(super) selection: &'a Selection,
-    pub(super) reason: Option<&'a RevokeReason>,
+    pub(super) revoker: Revoker<'a>,
     pub(super) calls_max: usize,
     pub(super) tally: &'a Cell<Tally>,
 }
 
 impl Sweep<'_> {
-    /// Revokes the grants that `survey` has counted up to `bound`.
     pub(super) async fn run(
         &self,
-        survey: &Survey,
-        bound: u64,
+        mut listed: ListedGrants<'_>,
         signals: &mut StopSignals,
     ) -> Result<(), Stop> {
-        let mut scan = Scan::new(self.selection.prefix(), bound, LIVE_GRANTS_MAX);
-        // The first pass may have given up, and has then not counted the names after this one.
-        let is_counted = |grant: &LiveGrant| Some(&grant.resource) <= survey.last.as_ref();
         while self.tally.get().left > 0 {
             let page = tokio::select! {
                 biased;
                 code = signals.recv() => return Err(Stop::Signal(code)),
-                page = scan.next(self.client) => page.map_err(Stop::Failed)?,
+                page = listed.next(self.client) => page.map_err(Stop::Failed)?,
             };
-            let mut page = match page {
-                Some(page) => page,
-                None if scan.is_cut_short() => return Err(Stop::CutShort),
+            match page {
+                Some(grants) => self.revoke_all(&grants, signals).await?,
+                None if listed.is_cut_short() => return Err(Stop::CutShort),
                 None => break,
-            };
-            let ends = [page.older.last(), page.newer.last()];
-            let is_last = !ends.into_iter().flatten().all(is_counted);
-            page.older
-                .retain(|grant| is_counted(grant) && self.selection.has_holder(&grant.holder));
-            self.revoke_all(&page.older, signals).await?;
-            if is_last {
-                break;
             }
         }
         self.tally.update(Tally::after_last_page);
@@ -132,7 +128,7 @@ impl Sweep<'_> {
             {
                 self.tally.update(Tally::after_sending);
                 let token = grant.token.value();
-                calls.push(self.client.revoke(&grant.resource, token, self.reason));
+                calls.push(self.revoker.revoke(self.client, &grant.resource, token));
             }
             if calls.is_empty() {
                 return stop.map_or(Ok(()), Err);

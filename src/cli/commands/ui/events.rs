@@ -48,7 +48,7 @@ pub(super) async fn follow(client: &Client, prefix: &str, slot: &Slot) -> Result
         }
     };
     tokio::select! {
-        result = read(client, WatchOptions::prefix(prefix), &feed) => result,
+        result = read(client, WatchOptions::prefix(prefix).pending_revocations(true), &feed) => result,
         () = publish => Ok(()),
     }
 }

@@ -7,6 +7,7 @@ use fencepost_core::resource::ResourceName;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
+use crate::output::json::RevocationJson;
 use crate::session::page_size;
 use crate::session::parts::{Parts, Semaphore, SharedLock, waits_for_other_side};
 use crate::session::permissions::may_read;
@@ -167,7 +168,8 @@ pub(super) async fn details(client: &Client, resource: &ResourceName) -> Result<
             .semaphore
             .map(|it| semaphore(&it, details.now_unix_ms))
     );
-    json["shared_lock"] = json!(parts.shared_lock.or(whole).as_ref().map(shared_lock));
+    let shared = parts.shared_lock.or(whole);
+    json["shared_lock"] = json!(shared.map(|it| shared_lock(&it, details.now_unix_ms)));
     Ok(json)
 }
 
@@ -179,13 +181,14 @@ fn semaphore(semaphore: &Semaphore, now_unix_ms: u64) -> Value {
     json!({"slots": slots.collect::<Value>(), "waiting": semaphore.waiting})
 }
 
-fn shared_lock(lock: &SharedLock) -> Value {
+fn shared_lock(lock: &SharedLock, now_unix_ms: u64) -> Value {
     let callers = lock.callers().take(PAGE_SIZE as usize).map(|caller| {
         json!({
             "state": caller.state,
             "side": caller.side,
             "holder": caller.holder.as_str(),
             "age_ms": caller.age_ms,
+            "grant": caller.grant.map(|live| grant(live, now_unix_ms)),
         })
     });
     json!({"callers": callers.collect::<Value>(), "count": lock.callers().count()})
@@ -219,19 +222,27 @@ fn grant(grant: &LiveGrant, now_unix_ms: u64) -> Value {
         "renewals": grant.renewals,
         "granted_at_unix_ms": grant.granted_at_unix_ms,
         "held_ms": now_unix_ms.saturating_sub(grant.granted_at_unix_ms),
+        "revocation": grant.revocation.as_ref().map(RevocationJson::new),
+        "finished": grant.is_finished,
     })
 }
 
 fn record(record: &GrantRecord) -> Value {
     let (GrantStart::At(from) | GrantStart::Before(from)) = record.from;
-    let end = record.end.as_ref().map(
-        |end| json!({"at_unix_ms": end.at_unix_ms, "how": end.how.as_str(), "reason": end.reason}),
-    );
+    let end = record.end.as_ref().map(|end| {
+        json!({
+            "at_unix_ms": end.at_unix_ms,
+            "how": end.how.as_str(),
+            "reason": end.reason,
+            "operator": end.operator,
+        })
+    });
     json!({
         "holder": record.holder.as_str(),
         "token": record.token.to_string(),
         "from_unix_ms": from,
         "began_earlier": matches!(record.from, GrantStart::Before(_)),
         "end": end,
+        "pending_revocation": record.pending_revocation.as_ref().map(RevocationJson::new),
     })
 }

@@ -5,7 +5,6 @@
 use fencepost::{CallerIdentity, Client, Error, LiveGrant, SharedLockNames, Waiter};
 use fencepost_core::parts::{SHARED_SLOTS, Side, shared_lock_of};
 use fencepost_core::resource::{Holder, ResourceName};
-use fencepost_core::token::Token;
 
 use super::{QueuedLock, list_numbered};
 use crate::session::permissions::may_read;
@@ -27,7 +26,7 @@ pub(crate) struct SharedCaller<'a> {
     pub(crate) side: String,
     /// The time since the grant, or since the caller joined the queue.
     pub(crate) age_ms: u64,
-    pub(crate) token: Option<Token>,
+    pub(crate) grant: Option<&'a LiveGrant>,
     pub(crate) holder: &'a Holder,
 }
 
@@ -90,7 +89,7 @@ impl SharedLock {
                     Side::Exclusive => side.as_str().to_owned(),
                 },
                 age_ms: now.saturating_sub(grant.granted_at_unix_ms),
-                token: Some(grant.token),
+                grant: Some(grant),
                 holder: &grant.holder,
             }
         });
@@ -98,7 +97,7 @@ impl SharedLock {
             state: "queued",
             side: side.as_str().to_owned(),
             age_ms: now.saturating_sub(waiter.queued_at_unix_ms),
-            token: None,
+            grant: None,
             holder: &waiter.holder,
         }))
     }

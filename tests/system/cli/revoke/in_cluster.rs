@@ -72,10 +72,19 @@ async fn a_prefix_selects_grants_on_several_pages() {
     let names = names.chain(["jobs", "jobs2"].map(str::to_owned));
     stream::iter(names).for_each_concurrent(64, acquire).await;
 
-    let script = "fencepost revoke --prefix jobs/ --yes --reason leaked";
+    let script = "exec fencepost revoke --prefix jobs/ --yes --reason leaked";
+    let mut waiting = Running::start(&mut command(&cluster, script));
+    waiting.wait_for("The revocation of 1200 grants is pending.");
+    // The wait must find the last pending grants on a later page.
+    succeed(&cluster, "fencepost revoke --prefix jobs/00 --yes --now").await;
+    waiting.wait_for("Waiting for 1100 of 1200");
+
+    let script = "fencepost revoke --prefix jobs/ --yes --now";
     let run = succeed(&cluster, script).await;
-    assert_contains(&run.stderr, &["Found 1200 grants for --prefix jobs/"]);
-    assert_eq!(run.stdout, "Revoked 1200 of 1200 grants.\n");
+    assert_contains(&run.stderr, &["Found 1100 grants for --prefix jobs/"]);
+    assert_eq!(run.stdout, "Revoked 1100 of 1100 grants.\n");
+    assert_eq!(waiting.end().code(), Some(0));
+    assert_contains(&waiting.printed(), &["Revoked 1200 of 1200 grants."]);
     assert_eq!(held(&cluster).await, ["jobs jobs", "jobs2 jobs2"]);
     let history = succeed(&cluster, "fencepost history jobs/1199").await;
     assert_contains(&history.stdout, &["reason: leaked"]);
@@ -113,7 +122,7 @@ async fn a_caller_loses_only_its_own_grants() {
     let typo = succeed(&cluster, "fencepost revoke --caller biling --yes").await;
     assert_contains(&typo.stdout, &["No grant matches", "billing (3)"]);
 
-    let script = "fencepost revoke --caller billing --yes";
+    let script = "fencepost revoke --caller billing --yes --now";
     let narrow = succeed(&cluster, &format!("{script} --prefix a/ -o json")).await;
     assert_eq!(tally(&narrow.json()), [2, 0, 0, 0]);
     let rest = succeed(&cluster, script).await;
@@ -125,7 +134,8 @@ async fn a_caller_loses_only_its_own_grants() {
 
 /// Starts the command in a terminal, and waits for its question.
 fn ask(cluster: &Cluster) -> Running {
-    let script = "SHELL=/bin/sh exec script -qefc 'exec fencepost revoke --prefix jobs/' /dev/null";
+    let script =
+        "SHELL=/bin/sh exec script -qefc 'exec fencepost revoke --prefix jobs/ --now' /dev/null";
     let mut terminal = Running::start_typed(&mut command(cluster, script));
     terminal.wait_for("Found 4 grants");
     terminal
@@ -144,7 +154,8 @@ async fn only_confirmed_grants_end_whatever_happens_before_the_answer() {
 
     let mut terminal = ask(&cluster);
     let mut waiter = enqueue(&cluster, "jobs/1", "--holder waiter --take-over", 1).await;
-    let script = "fencepost revoke jobs/1 $(fencepost list jobs/1 | awk 'NR == 2 { print $2 }')
+    let script =
+        "fencepost revoke --now jobs/1 $(fencepost list jobs/1 | awk 'NR == 2 { print $2 }')
                   fencepost acquire jobs/0 --take-over --ttl 1h
                   fencepost acquire jobs/2 --take-over --ttl 1h";
     succeed(&cluster, script).await;

@@ -23,14 +23,15 @@ fn fill(node: &FakeNode, count: u64) {
     node.configure(|node| node.grants = grants.collect());
 }
 
+/// Runs `revoke --now`, which is all that a fake node supports.
 async fn revoke(node: &FakeNode, args: &[&str]) -> Run {
-    fencepost(&[&["revoke", "--endpoints", &node.address], args].concat()).await
+    fencepost(&[&["revoke", "--now", "--endpoints", &node.address], args].concat()).await
 }
 
 /// Starts to revoke all grants below `jobs/`, with JSON as the output.
 fn start(node: &FakeNode) -> Running {
     let mut command = binary::fencepost(&["revoke", "--prefix=jobs/", "--yes", "--output=json"]);
-    Running::start(command.args(["--timeout=50s", "--endpoints", &node.address]))
+    Running::start(command.args(["--now", "--timeout=50s", "--endpoints", &node.address]))
 }
 
 /// Waits for the end of a command, and returns its exit code and its object.
@@ -103,7 +104,7 @@ async fn a_dry_run_shows_a_summary_and_changes_nothing() {
     assert_eq!(object["sample"].take()[0]["token"], "12");
     let expected = json!({
         "outcome": "dry_run", "prefix": "jobs/0012", "caller": null, "listed": 1, "complete": true, "sample": null,
-        "revoked": 0, "already_ended": 0, "unknown": 0, "left": 1, "newer": 0, "waiters": null,
+        "revoked": 0, "already_ended": 0, "unknown": 0, "left": 1, "pending": 0, "newer": 0, "waiters": null,
     });
     assert_eq!(object, expected);
 

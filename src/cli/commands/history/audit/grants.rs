@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use fencepost_core::grant::EndedHow;
-use fencepost_core::resource::{Holder, RevokeReason};
+use fencepost_core::grant::{EndedHow, Revocation};
+use fencepost_core::resource::Holder;
 
 use crate::commands::history::Query;
 use crate::commands::history::report::{Ending, PastGrant};
@@ -17,7 +17,8 @@ pub(super) enum GrantFact {
     Granted,
     /// It was renewed, or is in a snapshot.
     Held,
-    Ended(EndedHow, Option<String>),
+    RevocationPending(Revocation),
+    Ended(EndedHow, Revocation),
 }
 
 struct SeenGrant {
@@ -25,7 +26,9 @@ struct SeenGrant {
     granted: Option<Time>,
     /// The start of the earliest run of lines that mentions it. If no line grants it, it is older than this.
     granted_before_ms: u64,
-    end: Option<(Time, EndedHow, Option<RevokeReason>)>,
+    end: Option<(Time, EndedHow)>,
+    /// Set once a line shows that it is revoked.
+    revocation: Option<Revocation>,
 }
 
 pub(super) struct Grants<'a> {
@@ -74,17 +77,21 @@ impl<'a> Grants<'a> {
         if known.is_some_and(|known| known.holder != holder) {
             self.reused_token = Some(token);
         }
+        let granted = matches!(fact, GrantFact::Granted).then_some(time);
+        let (end, revocation) = match fact {
+            GrantFact::Granted | GrantFact::Held => (None, None),
+            GrantFact::RevocationPending(revocation) => (None, Some(revocation)),
+            GrantFact::Ended(how, revocation) => (
+                Some((time, how)),
+                (how == EndedHow::Revoked).then_some(revocation),
+            ),
+        };
         let seen = SeenGrant {
             holder,
-            granted: matches!(fact, GrantFact::Granted).then_some(time),
+            granted,
             granted_before_ms: run_ms,
-            end: match fact {
-                GrantFact::Ended(how, reason) => {
-                    let reason = reason.and_then(|text| RevokeReason::new(text).ok());
-                    Some((time, how, reason))
-                }
-                GrantFact::Granted | GrantFact::Held => None,
-            },
+            end,
+            revocation,
         };
         let until_ms = *self.query.period.end();
         if time.latest() <= until_ms || token <= self.newest_started() {
@@ -173,6 +180,14 @@ fn merge(grants: &mut BTreeMap<u64, SeenGrant>, token: u64, new: SeenGrant) {
     let granted = known.granted.into_iter().chain(new.granted);
     known.granted = granted.reduce(Time::best);
     known.granted_before_ms = known.granted_before_ms.min(new.granted_before_ms);
+    // In a cluster at its memory limit, only the first event of a revocation has the reason and the operator.
+    if known
+        .revocation
+        .as_ref()
+        .is_none_or(|it| *it == Revocation::default())
+    {
+        known.revocation = new.revocation.or(known.revocation.take());
+    }
     match (&mut known.end, new.end) {
         (Some((time, ..)), Some((other, ..))) => *time = time.best(other),
         (None, end) => known.end = end,
@@ -193,17 +208,21 @@ impl SeenGrant {
 
     /// `next_start_ms` is the latest time at which the next grant can have started.
     fn into_past_grant(self, token: u64, next_start_ms: Option<u64>) -> PastGrant {
-        let (to, how, reason) = match self.end {
-            Some((time, how, reason)) => (Some(time), Ending::Ended(how), reason),
-            None => (next_start_ms.map(Time::Before), Ending::Unknown, None),
+        let (to, how) = match self.end {
+            Some((time, how)) => (Some(time), Ending::Ended(how)),
+            None => (next_start_ms.map(Time::Before), Ending::Unknown),
         };
+        let revocation_pending = to.is_none() && self.revocation.is_some();
+        let Revocation { reason, operator } = self.revocation.unwrap_or_default();
         PastGrant {
             holder: self.holder.to_string(),
             token: token.to_string(),
             from: self.granted.unwrap_or(Time::Before(self.granted_before_ms)),
             to,
             how,
+            revocation_pending,
             reason: reason.map(|reason| reason.to_string()),
+            operator: operator.map(|name| name.to_string()),
         }
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct LogLine {
     pub(super) cluster: Option<ClusterId>,
     /// The events of an entry, or the grants of a snapshot.
     pub(super) events: Vec<Event>,
-    /// The reason of a revocation.
+    /// The reason in the command of a revocation. Old nodes do not repeat it in the event.
     pub(super) reason: Option<String>,
 }
 

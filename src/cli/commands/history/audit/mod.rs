@@ -11,7 +11,8 @@ mod line;
 use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
-use fencepost_core::grant::EndedHow;
+use fencepost_core::audit::Event;
+use fencepost_core::grant::{EndedHow, Revocation};
 use fencepost_core::resource::Holder;
 
 use super::Query;
@@ -134,7 +135,8 @@ impl<'a> AuditScan<'a> {
         for event in events.filter(|event| event.resource == self.query.resource.as_str()) {
             let fact = match (event.event.as_str(), ended_how(&event.event)) {
                 ("granted", _) => GrantFact::Granted,
-                (_, Some(how)) => GrantFact::Ended(how, line.reason.clone()),
+                ("revocation_pending", _) => GrantFact::RevocationPending(revocation(event, line)),
+                (_, Some(how)) => GrantFact::Ended(how, revocation(event, line)),
                 // The grants in a snapshot have no name of an event.
                 ("renewed" | "", _) => GrantFact::Held,
                 _ => continue,
@@ -211,6 +213,14 @@ impl FileScan {
             None if line.written_ms <= self.catching_up_until_ms => Time::Before(line.written_ms),
             None => Time::Logged(line.written_ms),
         }
+    }
+}
+
+fn revocation(event: &Event, line: &LogLine) -> Revocation {
+    let of_command = || line.reason.as_ref()?.parse().ok();
+    Revocation {
+        reason: event.reason.parse().ok().or_else(of_command),
+        operator: event.operator.parse().ok(),
     }
 }
 

@@ -7,6 +7,12 @@ import { byId, h, update } from "./dom.js";
 import { dateAndTime, time } from "./format.js";
 import { lockLink, markStale, name, noData, placeholder, table } from "./parts.js";
 
+/** The names of events that would not fit their column. */
+const SHORT_KINDS = new Map([
+  ["place_superseded", "superseded"],
+  ["revocation_pending", "revoking"],
+]);
+
 /**
  * @param {Reading<Events>} reading
  * @param {Reading<unknown> | null} staleList the list of locks if it is stale: it notices a failure before a watch does
@@ -50,7 +56,7 @@ function eventTable({ events, ends_with_gap }, view) {
  * @returns {Element[]}
  */
 function eventRows(event, view) {
-  const kind = event.kind === "place_superseded" ? "superseded" : event.kind.replaceAll("_", " ");
+  const kind = SHORT_KINDS.get(event.kind) ?? event.kind.replaceAll("_", " ");
   const row = h(
     "tr",
     { "data-key": event.id },

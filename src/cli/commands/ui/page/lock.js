@@ -1,11 +1,11 @@
 // The panel with one lock: its holder, its semaphore or shared lock, its queue and its recent holders.
 
 /** @import { Child } from "./dom.js" */
-/** @import { GrantRecord, History, LockDetails, Reading, Semaphore, SharedLock } from "./types.js" */
+/** @import { Grant, GrantRecord, History, LockDetails, Reading, Semaphore, SharedLock } from "./types.js" */
 
 import { byId, h, update } from "./dom.js";
 import { count, dateAndTime, duration, number, time, visible } from "./format.js";
-import { markStale, name, noData, table, timeLeft } from "./parts.js";
+import { attribution, markStale, name, noData, stageTag, table, timeLeft } from "./parts.js";
 
 /** The number of classes `holder-N` in style.css. */
 const COLORS = 6;
@@ -52,6 +52,7 @@ function holder({ grant, is_waiting }) {
     "dl",
     { class: "facts" },
     ...fact(is_waiting ? "Waiting" : "Holder", name(grant.holder)),
+    ...stage(grant),
     ...fact("Token", h("code", {}, grant.token)),
     ...fact("Since", dateAndTime(grant.granted_at_unix_ms), h("span", { class: "quiet" }, held)),
     ...fact(
@@ -60,6 +61,18 @@ function holder({ grant, is_waiting }) {
       h("span", { class: "quiet" }, ` TTL ${duration(grant.ttl_ms)}, ${count(grant.renewals, "renewal")}`),
     ),
   );
+}
+
+/**
+ * @param {Grant} grant
+ * @returns {Element[]}
+ */
+function stage({ revocation, finished }) {
+  if (revocation) {
+    const pending = "The revocation is pending until the holder releases the lock, or its lease ends. ";
+    return fact("State", pending, attribution(revocation));
+  }
+  return finished ? fact("State", "The work has finished. Only a minimum hold remains.") : [];
 }
 
 /**
@@ -92,7 +105,7 @@ function sharedLock(lock) {
       { "data-key": `${caller.side} ${caller.holder}` },
       h("td", {}, h("span", { class: caller.state === "working" ? "tag accent" : "tag warn" }, caller.state)),
       h("td", { class: "quiet" }, caller.side),
-      h("td", {}, name(caller.holder)),
+      h("td", {}, ...stageTag(caller.grant), name(caller.holder)),
       h("td", { class: "right" }, duration(caller.age_ms)),
     ),
   );
@@ -118,7 +131,7 @@ function semaphore({ slots, waiting }) {
       "tr",
       { "data-key": resource },
       h("td", { class: "quiet" }, resource.slice(resource.lastIndexOf("/") + 1)),
-      h("td", {}, name(grant.holder)),
+      h("td", {}, ...stageTag(grant), name(grant.holder)),
       h("td", { class: "right" }, duration(grant.held_ms)),
     ),
   );
@@ -254,7 +267,8 @@ function heldFor(grant, history) {
  */
 function grantRows(grant, history, color, isWaiting) {
   const from = `${dateAndTime(grant.from_unix_ms)}, token ${grant.token}`;
-  const how = grant.end?.how ?? (isWaiting ? "waits" : "holds");
+  const live = isWaiting ? "waits" : "holds";
+  const how = grant.end?.how ?? (grant.pending_revocation ? "revoking" : live);
   const row = h(
     "tr",
     { "data-key": grant.token },
@@ -267,7 +281,9 @@ function grantRows(grant, history, color, isWaiting) {
     h("td", { class: "right" }, heldFor(grant, history)),
     h("td", { class: `right kind ${how}`, title: grant.end && dateAndTime(grant.end.at_unix_ms) }, how),
   );
-  if (!grant.end?.reason) return [row];
-  const reason = h("td", { colspan: 3 }, "Reason: ", visible(grant.end.reason));
+  const revocation = grant.end ?? grant.pending_revocation;
+  const remark = revocation && attribution(revocation);
+  if (!remark) return [row];
+  const reason = h("td", { colspan: 3 }, remark);
   return [row, h("tr", { class: "remark", "data-key": `${grant.token} reason` }, h("td"), reason)];
 }

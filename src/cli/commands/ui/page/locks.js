@@ -6,7 +6,7 @@
 import { href } from "./address.js";
 import { byId, h, update } from "./dom.js";
 import { dateAndTime, duration, number } from "./format.js";
-import { lockLink, markStale, name, noData, placeholder, table, timeLeft } from "./parts.js";
+import { lockLink, markStale, name, noData, placeholder, stageTag, table, timeLeft } from "./parts.js";
 
 /**
  * @param {Reading<Locks>} reading
@@ -105,11 +105,12 @@ function lockRow({ resource, grant, is_waiting, queue }, view) {
   const since = grant && `Since ${dateAndTime(grant.granted_at_unix_ms)}`;
   const waits =
     is_waiting && h("span", { class: "tag warn", title: "Waits for the other side of its shared lock" }, "waiting");
+  const holder = grant ? name(grant.holder) : "being handed over";
   return h(
     "tr",
     { "data-key": resource },
     h("td", {}, lockLink(resource, view)),
-    h("td", { class: "quiet" }, waits, waits && " ", grant ? name(grant.holder) : "being handed over"),
+    h("td", { class: "quiet" }, ...stageTag(grant), waits, waits && " ", holder),
     h("td", { class: "right" }, queue > 0 && h("span", { class: "tag warn" }, number(queue))),
     h("td", { class: "right quiet optional", title: since }, grant ? duration(grant.held_ms) : "–"),
     h("td", { class: "right" }, grant && timeLeft(grant)),

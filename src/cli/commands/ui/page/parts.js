@@ -2,7 +2,7 @@
 
 /** @import { Child } from "./dom.js" */
 /** @import { View } from "./address.js" */
-/** @import { Grant, Reading } from "./types.js" */
+/** @import { Grant, Reading, Revocation } from "./types.js" */
 
 import { href } from "./address.js";
 import { h } from "./dom.js";
@@ -45,16 +45,40 @@ export function table(kind, columns, rows) {
 }
 
 /**
+ * Says who has revoked a grant, and why. It is empty if neither is known.
+ * @param {Revocation} revocation
+ * @returns {string}
+ */
+export function attribution({ operator, reason }) {
+  const parts = [operator && `Revoked by ${operator}.`, reason && `Reason: ${reason}`];
+  return visible(parts.filter(Boolean).join(" "));
+}
+
+/**
+ * The label before the name of a holder that must stop, or has finished.
+ * @param {Grant | null} grant
+ * @returns {Child[]}
+ */
+export function stageTag(grant) {
+  if (grant?.revocation) {
+    const title = `The revocation is pending. ${attribution(grant.revocation)}`;
+    return [h("span", { class: "tag warn", title }, "revoking"), " "];
+  }
+  return grant?.finished ? [h("span", { class: "tag", title: "Only a minimum hold remains" }, "finished"), " "] : [];
+}
+
+/**
  * The time until a lease expires, as the leader has measured it. The browser's clock has no part in it.
  * @param {Grant} grant
  * @returns {Element}
  */
 export function timeLeft(grant) {
   // Holders renew when two thirds are left.
-  const isLow = grant.remaining_ms < grant.ttl_ms / 4;
+  const isLow = !grant.finished && grant.remaining_ms < grant.ttl_ms / 4;
+  const unless = grant.revocation || grant.finished ? "" : ", unless renewed";
   return h(
     "span",
-    { class: "time-left", title: `${duration(grant.remaining_ms)} of ${duration(grant.ttl_ms)}, unless renewed` },
+    { class: "time-left", title: `${duration(grant.remaining_ms)} of ${duration(grant.ttl_ms)}${unless}` },
     h("span", {}, grant.remaining_ms > 0 ? duration(grant.remaining_ms) : "ending"),
     meter((100 * grant.remaining_ms) / grant.ttl_ms, isLow),
   );

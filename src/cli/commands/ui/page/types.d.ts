@@ -75,6 +75,16 @@ export interface Grant {
   renewals: number;
   granted_at_unix_ms: number;
   held_ms: number;
+  /** Set while a revocation is pending. */
+  revocation: Revocation | null;
+  /** The work has ended, and only a minimum hold remains. */
+  finished: boolean;
+}
+
+export interface Revocation {
+  reason: string | null;
+  /** Null without access control. */
+  operator: string | null;
 }
 
 export interface Lock {
@@ -108,8 +118,17 @@ export interface Semaphore {
 
 export interface SharedLock {
   /** The first of `count` callers. */
-  callers: { state: "working" | "waiting" | "queued"; side: string; holder: string; age_ms: number }[];
+  callers: SharedCaller[];
   count: number;
+}
+
+export interface SharedCaller {
+  state: "working" | "waiting" | "queued";
+  side: string;
+  holder: string;
+  age_ms: number;
+  /** Null while it is queued. */
+  grant: Grant | null;
 }
 
 export interface Waiter {
@@ -133,7 +152,8 @@ export interface GrantRecord {
   from_unix_ms: number;
   /** The grant began before `from_unix_ms`, at an unknown time. */
   began_earlier: boolean;
-  end: { at_unix_ms: number; how: string; reason: string | null } | null;
+  end: ({ at_unix_ms: number; how: string } & Revocation) | null;
+  pending_revocation: Revocation | null;
 }
 
 export interface Events {

@@ -78,7 +78,12 @@ pub(super) fn left(how: i32) -> Response<Bytes> {
 }
 
 pub(super) fn ended(how: i32) -> Response<Bytes> {
-    let message = "this lease has ended: to get the lock again, acquire it with a new request_id";
+    let message = match how == i32::from(v1::EndedHow::Revoked) {
+        true => {
+            "this lease is revoked: stop the work and release it, unless you have done so, because the next holder may wait for that"
+        }
+        false => "this lease has ended: to get the lock again, acquire it with a new request_id",
+    };
     let how = ended_how(how).ok().map(|how| how.as_str());
     refusal("ended", message, json!({ "how": how }))
 }
@@ -136,10 +141,18 @@ pub(super) fn inspection(resource: &str, found: &v1::InspectResponse) -> Respons
             "renewals": grant.renewals,
             "granted_at_unix_ms": grant.granted_at_unix_ms,
             "expires_at_unix_ms": grant.expires_at_unix_ms,
+            "revocation": grant.revocation.as_ref().map(revocation),
+            "finished": grant.finished,
         })
     });
     let body = json!({ "resource": resource, "free": grant.is_none(), "queue": found.queue, "grant": grant });
     respond(StatusCode::OK, &body)
+}
+
+fn revocation(revocation: &v1::Revocation) -> Value {
+    let [reason, operator] = [&revocation.reason, &revocation.operator]
+        .map(|text| Some(text).filter(|text| !text.is_empty()));
+    json!({ "reason": reason, "operator": operator })
 }
 
 pub(super) fn failure(failure: &Failure) -> Response<Bytes> {
