@@ -95,9 +95,10 @@ impl Site {
         .await;
     }
 
-    /// Step 3.
+    /// Step 3, with `--now`, so that the paused holders still trust their leases.
     async fn revoke_all(&self, cluster: &str) {
         let revoke = block(MOVING, "revoke.sh").replace("prod/", &format!("{cluster}/"));
+        let revoke = revoke.replace("--yes", "--yes --now");
         let left = "fencepost list billing/ --output json | jq '.grants | length'";
         eventually("no lock of the prefix is left", TIMEOUT, async || {
             self.output(&revoke).await;

@@ -46,7 +46,8 @@ async fn the_documented_restart_works_after_a_replacement() {
     cluster.start_node(2);
     cluster.wait_until_ready().await;
     cluster.output(block(PAGE, "verify.sh")).await;
-    cluster.output(block(PAGE, "finalize.sh")).await;
+    let finalized = cluster.run(block(PAGE, "finalize.sh")).await;
+    assert_says(&finalized, 0, "already finalized");
 
     fs::write(cluster.machine(2).join("node/access.toml"), "[app").unwrap();
     let refused = run_with_ssh(&cluster, 2, block(PAGE, "restart.sh")).await;
