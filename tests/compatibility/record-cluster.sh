@@ -64,7 +64,7 @@ use_locks() {
     acquire "$1/superseded" anna
     token=$(acquire "$1/revoked" anna)
     json guard admit "$1/revoked" "$token" --once
-    json revoke "$1/revoked" "$token" --reason maintenance
+    json revoke "$1/revoked" "$token" --now --reason maintenance
     acquire "$1/expired" anna 100ms
     await .free inspect "$1/expired"
     json acquire "$1/held" --holder impatient --wait 100ms || (($? == 3))

@@ -4,7 +4,7 @@
 use std::{cell::Cell, fmt, time::Duration};
 
 use fencepost::{
-    AcquiredGrant, Change, Client, Cursor, Error, ErrorKind, Revocation, WatchOptions,
+    AcquiredGrant, Change, Client, Cursor, Error, ErrorKind, Revocation, WatchEvent, WatchOptions,
     grant::EndedHow,
 };
 use futures_util::future::select_all;
@@ -111,8 +111,8 @@ impl Observer<'_> {
                         continue;
                     }
                 };
-                let mut changes = batch.events.into_iter().map(|event| event.change);
-                if let Some(end) = changes.find_map(|change| self.end_in(change)) {
+                let mut events = batch.events.into_iter();
+                if let Some(end) = events.find_map(|event| self.end_in(event)) {
                     return end;
                 }
                 if has_gap {
@@ -127,14 +127,14 @@ impl Observer<'_> {
         }
     }
 
-    fn end_in(&self, change: Change) -> Option<End> {
-        match change {
-            _ if change.token() != Some(self.grant.token) => None,
+    fn end_in(&self, event: WatchEvent) -> Option<End> {
+        match event.change {
+            _ if event.change.token() != Some(self.grant.token) => None,
             Change::Ended { how, reason, .. } => Some((
                 Some(how),
                 Revocation {
                     reason,
-                    operator: None,
+                    operator: event.operator,
                 },
             )),
             Change::RevocationPending { revocation, .. } => {
