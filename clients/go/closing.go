@@ -12,7 +12,8 @@ import (
 //
 // Running work loses its lock with [LossClosed], which ends its context. The client still renews the lease, and
 // waits at most [Config.Timeout] for the work to return, or for [Handle.Unlock]. These release as usual. Any
-// other lock is not released: Close logs its resource, and the lease expires.
+// other lock is not released: Close logs its resource, and the lease expires. Close treats work whose lock was
+// revoked in the same way, because the next holder waits for its release.
 //
 // Close does not wait for a work function that calls it. That lock is released if the function returns in time.
 //
@@ -165,7 +166,7 @@ func enclosingHolds() (count int) {
 	return count
 }
 
-// askToStop ends a live lease for its holder, but lets its renewals continue. It returns false for any other.
+// askToStop ends a live lease for its holder, but lets its renewals continue. It reports whether Close must wait for the work.
 func (l *Lease) askToStop() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,14 +174,19 @@ func (l *Lease) askToStop() bool {
 		l.loseLocked(LossClosed, ErrClosed)
 		l.isStopping = true
 	}
-	return l.isStopping
+	return l.protectsWorkLocked()
+}
+
+// protectsWorkLocked reports whether the lease has ended for its holder, but still keeps others away from running work.
+func (l *Lease) protectsWorkLocked() bool {
+	return l.isStopping || l.isRevoked && !l.isFinished && l.cleanup == nil && l.client.now() < l.deadline
 }
 
 // abandon makes sure that nothing renews or releases a lease whose work has not stopped. It returns false for any other.
 func (l *Lease) abandon() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.isStopping {
+	if !l.protectsWorkLocked() {
 		return false
 	}
 	l.isStopping, l.cleanup = false, newFinishedJob()

@@ -43,10 +43,11 @@ func TestLockOfWorkThatOutlastsCloseExpires(t *testing.T) {
 	})
 }
 
-func TestCloseDoesNotWaitForWorkThatHasLostItsLock(t *testing.T) {
+func TestCloseDoesNotWaitForRevokedWorkAfterItsDeadline(t *testing.T) {
 	inMemory(t, func(m memory) {
-		m.Lock(m.Context(), "r")
+		m.Lock(m.Context(), "r", fencepost.WithTTL(time.Second))
 		m.cluster.Revoke("r")
+		time.Sleep(time.Second)
 		start := time.Now()
 		m.Close()
 		m.want(time.Since(start) == 0, time.Since(start))

@@ -34,6 +34,8 @@ type Lease struct {
 	stalledBefore     time.Duration // the total of the stall meter at that renewal
 	ended             error         // final
 	isStopping        bool          // Close has ended it for its holder, but it is renewed until the work has stopped
+	isRevoked         bool          // the next holder may wait for its release
+	isFinished        bool          // its work has returned
 	cleanup           *cleanupJob   // final
 	reporting         bool          // from the event "acquired" until the last one
 	acquiredAt        time.Duration
@@ -226,6 +228,7 @@ func (l *Lease) loseUnlessFrom(clusterID string) {
 }
 
 func (l *Lease) loseLocked(reason LossReason, cause error) {
+	l.isRevoked = l.isRevoked || reason == LossRevoked
 	if l.isStopping = false; l.ended == nil {
 		l.ended = l.lossError(reason, cause)
 		l.notify(l.ended)
@@ -238,12 +241,12 @@ func (l *Lease) announceEndLocked(kind EventKind, loss error) {
 	l.reportEndLocked(kind, loss)
 }
 
-// finish marks the lease as ended. It returns the loss, if there was one.
+// finish marks the lease as ended when no work runs under it. It returns the loss, if there was one.
 func (l *Lease) finish() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	loss := l.checkLocked(l.client.now())
-	l.loseAt, l.isStopping = never, false
+	l.loseAt, l.isStopping, l.isFinished = never, false, true
 	if loss == nil || errors.Is(loss, errReleased) || errors.Is(loss, errDetached) {
 		l.ended = l.lossError(LossReleased, errReleased)
 		l.announceEndLocked(EventReleased, nil)
@@ -259,7 +262,10 @@ func (l *Lease) end() (_ *cleanupJob, isNew bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if isNew = l.cleanup == nil; isNew {
-		job := &cleanupJob{resource: l.resource, holder: l.holder, token: l.token, keepUntil: l.keepUntil, timeout: l.owner.timeout}
+		job := &cleanupJob{resource: l.resource, holder: l.holder, token: l.token, isFinished: l.isFinished, timeout: l.owner.timeout}
+		if !l.isRevoked { // A revocation ends the minimum hold.
+			job.keepUntil = l.keepUntil
+		}
 		l.cleanup = l.client.cleanup.add(job, max(l.ttl, l.keep))
 	}
 	return l.cleanup, isNew

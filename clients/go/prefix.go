@@ -64,7 +64,7 @@ func (c *Client) watchPrefix(ctx context.Context, prefix string, after *pb.Curso
 	a := c.newAttempts(callOptions{waits: true, timeout: urgentTimeout})
 	a.node = c.router.current.Load()
 	_, _ = a.send(ctx, func(ctx context.Context, conn *connection) (response, error) {
-		stream, err := conn.Watch(ctx, &pb.WatchRequest{What: &pb.WatchRequest_Prefix{Prefix: prefix}, After: after})
+		stream, err := conn.Watch(ctx, &pb.WatchRequest{What: &pb.WatchRequest_Prefix{Prefix: prefix}, After: after, PendingRevocations: true})
 		for err == nil {
 			var message *pb.WatchResponse
 			if message, err = stream.Recv(); err == nil {

@@ -70,7 +70,7 @@ func (h *hold) resume(ctx context.Context, t ticket) error {
 		h.leases = append(h.leases, lease)
 		return nil
 	}
-	if hasEffect && !errors.Is(err, ErrTicketRefused) {
+	if lease.token != 0 || hasEffect && !errors.Is(err, ErrTicketRefused) {
 		h.withdraw(&pb.AcquireRequest{
 			Resource: t.Resource, Holder: t.Holder, TtlMs: request.TtlMs, RequestId: request.RequestId, Attempt: request.Attempt,
 		}, lease.token)

@@ -91,7 +91,9 @@ func (w *earlierWait) applyLocked(message *pb.WatchResponse) {
 	}
 	for _, event := range message.Events {
 		switch token := event.Token.GetValue(); {
-		case !endsGrant(event):
+		case event.Kind == pb.WatchEventKind_WATCH_EVENT_KIND_REVOCATION_PENDING && token == w.lease.token:
+			w.lease.lose(describeEnd(&pb.Ended{How: pb.EndedHow_ENDED_HOW_REVOKED}))
+		case !endsGrant(event): // An earlier holder may still work while its revocation is pending.
 		case token == w.lease.token:
 			w.lease.lose(describeEnd(&pb.Ended{How: grantEnds[event.Kind]}))
 		default:

@@ -194,7 +194,11 @@ type StatusResponse struct {
 	// The number of calls on this connection that wait for their turn at this node. With 0 and `in_touch`, the node has
 	// begun or forwarded every call that it received before this one. That acknowledges a waiting Acquire, which has no
 	// response yet.
-	Backlog       uint64 `protobuf:"varint,38,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	Backlog uint64 `protobuf:"varint,38,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	// The level of this node's state, which says what commands the log may have, and the highest level that this node
+	// supports. Finalize is due if all members support a higher level than the cluster has.
+	Level         uint32 `protobuf:"varint,39,opt,name=level,proto3" json:"level,omitempty"`
+	LevelMax      uint32 `protobuf:"varint,40,opt,name=level_max,json=levelMax,proto3" json:"level_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -491,6 +495,20 @@ func (x *StatusResponse) GetWhyNoGrants() string {
 func (x *StatusResponse) GetBacklog() uint64 {
 	if x != nil {
 		return x.Backlog
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetLevelMax() uint32 {
+	if x != nil {
+		return x.LevelMax
 	}
 	return 0
 }
@@ -888,7 +906,9 @@ func (*RevokeResponse_Ended) isRevokeResponse_Outcome() {}
 func (*RevokeResponse_Unknown) isRevokeResponse_Outcome() {}
 
 type Revoked struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An earlier call had revoked the grant, possibly a copy of this one.
+	Already       bool `protobuf:"varint,1,opt,name=already,proto3" json:"already,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -923,6 +943,359 @@ func (*Revoked) Descriptor() ([]byte, []int) {
 	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
+func (x *Revoked) GetAlready() bool {
+	if x != nil {
+		return x.Already
+	}
+	return false
+}
+
+type BeginRevocationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in RevokeRequest.
+	Resource      string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	Token         uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRevocationRequest) Reset() {
+	*x = BeginRevocationRequest{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRevocationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRevocationRequest) ProtoMessage() {}
+
+func (x *BeginRevocationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRevocationRequest.ProtoReflect.Descriptor instead.
+func (*BeginRevocationRequest) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *BeginRevocationRequest) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *BeginRevocationRequest) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *BeginRevocationRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type BeginRevocationResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// Types that are valid to be assigned to Outcome:
+	//
+	//	*BeginRevocationResponse_Pending
+	//	*BeginRevocationResponse_Revoked
+	//	*BeginRevocationResponse_Ended
+	//	*BeginRevocationResponse_Unknown
+	Outcome       isBeginRevocationResponse_Outcome `protobuf_oneof:"outcome"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRevocationResponse) Reset() {
+	*x = BeginRevocationResponse{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRevocationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRevocationResponse) ProtoMessage() {}
+
+func (x *BeginRevocationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRevocationResponse.ProtoReflect.Descriptor instead.
+func (*BeginRevocationResponse) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *BeginRevocationResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *BeginRevocationResponse) GetOutcome() isBeginRevocationResponse_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *BeginRevocationResponse) GetPending() *RevocationPending {
+	if x != nil {
+		if x, ok := x.Outcome.(*BeginRevocationResponse_Pending); ok {
+			return x.Pending
+		}
+	}
+	return nil
+}
+
+func (x *BeginRevocationResponse) GetRevoked() *Revoked {
+	if x != nil {
+		if x, ok := x.Outcome.(*BeginRevocationResponse_Revoked); ok {
+			return x.Revoked
+		}
+	}
+	return nil
+}
+
+func (x *BeginRevocationResponse) GetEnded() *Ended {
+	if x != nil {
+		if x, ok := x.Outcome.(*BeginRevocationResponse_Ended); ok {
+			return x.Ended
+		}
+	}
+	return nil
+}
+
+func (x *BeginRevocationResponse) GetUnknown() *Unknown {
+	if x != nil {
+		if x, ok := x.Outcome.(*BeginRevocationResponse_Unknown); ok {
+			return x.Unknown
+		}
+	}
+	return nil
+}
+
+type isBeginRevocationResponse_Outcome interface {
+	isBeginRevocationResponse_Outcome()
+}
+
+type BeginRevocationResponse_Pending struct {
+	// The revocation is pending, because of this call or an earlier one.
+	Pending *RevocationPending `protobuf:"bytes,2,opt,name=pending,proto3,oneof"`
+}
+
+type BeginRevocationResponse_Revoked struct {
+	// The grant has ended as revoked.
+	Revoked *Revoked `protobuf:"bytes,3,opt,name=revoked,proto3,oneof"`
+}
+
+type BeginRevocationResponse_Ended struct {
+	// The grant had already ended in another way.
+	Ended *Ended `protobuf:"bytes,4,opt,name=ended,proto3,oneof"`
+}
+
+type BeginRevocationResponse_Unknown struct {
+	Unknown *Unknown `protobuf:"bytes,5,opt,name=unknown,proto3,oneof"`
+}
+
+func (*BeginRevocationResponse_Pending) isBeginRevocationResponse_Outcome() {}
+
+func (*BeginRevocationResponse_Revoked) isBeginRevocationResponse_Outcome() {}
+
+func (*BeginRevocationResponse_Ended) isBeginRevocationResponse_Outcome() {}
+
+func (*BeginRevocationResponse_Unknown) isBeginRevocationResponse_Outcome() {}
+
+type RevocationPending struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Holder string                 `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
+	// The approximate time until the lease ends. The grant ends then at the latest.
+	RemainingMs uint64 `protobuf:"varint,2,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"`
+	// An earlier call had begun the revocation, possibly a copy of this one. Its reason and its operator stay.
+	Already       bool `protobuf:"varint,3,opt,name=already,proto3" json:"already,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevocationPending) Reset() {
+	*x = RevocationPending{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevocationPending) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevocationPending) ProtoMessage() {}
+
+func (x *RevocationPending) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevocationPending.ProtoReflect.Descriptor instead.
+func (*RevocationPending) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RevocationPending) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *RevocationPending) GetRemainingMs() uint64 {
+	if x != nil {
+		return x.RemainingMs
+	}
+	return 0
+}
+
+func (x *RevocationPending) GetAlready() bool {
+	if x != nil {
+		return x.Already
+	}
+	return false
+}
+
+type FinalizeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinalizeRequest) Reset() {
+	*x = FinalizeRequest{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinalizeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinalizeRequest) ProtoMessage() {}
+
+func (x *FinalizeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinalizeRequest.ProtoReflect.Descriptor instead.
+func (*FinalizeRequest) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+type FinalizeResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// The level of the cluster.
+	Level uint32 `protobuf:"varint,2,opt,name=level,proto3" json:"level,omitempty"`
+	// The cluster had this level before.
+	Already       bool `protobuf:"varint,3,opt,name=already,proto3" json:"already,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinalizeResponse) Reset() {
+	*x = FinalizeResponse{}
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinalizeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinalizeResponse) ProtoMessage() {}
+
+func (x *FinalizeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinalizeResponse.ProtoReflect.Descriptor instead.
+func (*FinalizeResponse) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *FinalizeResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *FinalizeResponse) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *FinalizeResponse) GetAlready() bool {
+	if x != nil {
+		return x.Already
+	}
+	return false
+}
+
 type RaiseFloorRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Every future token will be greater. At most one day ahead of the leader's clock, in microseconds since 1970.
@@ -935,7 +1308,7 @@ type RaiseFloorRequest struct {
 
 func (x *RaiseFloorRequest) Reset() {
 	*x = RaiseFloorRequest{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[8]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +1320,7 @@ func (x *RaiseFloorRequest) String() string {
 func (*RaiseFloorRequest) ProtoMessage() {}
 
 func (x *RaiseFloorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[8]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +1333,7 @@ func (x *RaiseFloorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFloorRequest.ProtoReflect.Descriptor instead.
 func (*RaiseFloorRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RaiseFloorRequest) GetAbove() uint64 {
@@ -988,7 +1361,7 @@ type RaiseFloorResponse struct {
 
 func (x *RaiseFloorResponse) Reset() {
 	*x = RaiseFloorResponse{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[9]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1373,7 @@ func (x *RaiseFloorResponse) String() string {
 func (*RaiseFloorResponse) ProtoMessage() {}
 
 func (x *RaiseFloorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[9]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1386,7 @@ func (x *RaiseFloorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFloorResponse.ProtoReflect.Descriptor instead.
 func (*RaiseFloorResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RaiseFloorResponse) GetHeader() *ResponseHeader {
@@ -1042,7 +1415,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[10]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1427,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[10]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1440,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AddNodeRequest) GetNodeId() uint64 {
@@ -1095,7 +1468,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[11]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1107,7 +1480,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[11]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1120,7 +1493,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AddNodeResponse) GetHeader() *ResponseHeader {
@@ -1146,7 +1519,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[12]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1531,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[12]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1544,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PromoteRequest) GetNodeId() uint64 {
@@ -1190,7 +1563,7 @@ type PromoteResponse struct {
 
 func (x *PromoteResponse) Reset() {
 	*x = PromoteResponse{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[13]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1575,7 @@ func (x *PromoteResponse) String() string {
 func (*PromoteResponse) ProtoMessage() {}
 
 func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[13]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1588,7 @@ func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteResponse.ProtoReflect.Descriptor instead.
 func (*PromoteResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PromoteResponse) GetHeader() *ResponseHeader {
@@ -1234,7 +1607,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[14]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1246,7 +1619,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[14]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1259,7 +1632,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -1278,7 +1651,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[15]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1290,7 +1663,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[15]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1303,7 +1676,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RemoveNodeResponse) GetHeader() *ResponseHeader {
@@ -1323,7 +1696,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[16]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1335,7 +1708,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[16]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1348,7 +1721,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TransferLeaderRequest) GetNodeId() uint64 {
@@ -1369,7 +1742,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[17]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1754,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[17]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1767,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TransferLeaderResponse) GetHeader() *ResponseHeader {
@@ -1419,7 +1792,7 @@ type FormClusterRequest struct {
 
 func (x *FormClusterRequest) Reset() {
 	*x = FormClusterRequest{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[18]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1804,7 @@ func (x *FormClusterRequest) String() string {
 func (*FormClusterRequest) ProtoMessage() {}
 
 func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[18]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1817,7 @@ func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterRequest.ProtoReflect.Descriptor instead.
 func (*FormClusterRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 type FormClusterResponse struct {
@@ -1457,7 +1830,7 @@ type FormClusterResponse struct {
 
 func (x *FormClusterResponse) Reset() {
 	*x = FormClusterResponse{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[19]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +1842,7 @@ func (x *FormClusterResponse) String() string {
 func (*FormClusterResponse) ProtoMessage() {}
 
 func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[19]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +1855,7 @@ func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterResponse.ProtoReflect.Descriptor instead.
 func (*FormClusterResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FormClusterResponse) GetHeader() *ResponseHeader {
@@ -1508,7 +1881,7 @@ type UpdateNodeRequest struct {
 
 func (x *UpdateNodeRequest) Reset() {
 	*x = UpdateNodeRequest{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[20]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1893,7 @@ func (x *UpdateNodeRequest) String() string {
 func (*UpdateNodeRequest) ProtoMessage() {}
 
 func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[20]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1906,7 @@ func (x *UpdateNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodeRequest.ProtoReflect.Descriptor instead.
 func (*UpdateNodeRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UpdateNodeRequest) GetNodeId() uint64 {
@@ -1566,7 +1939,7 @@ type UpdateNodeResponse struct {
 
 func (x *UpdateNodeResponse) Reset() {
 	*x = UpdateNodeResponse{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[21]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1951,7 @@ func (x *UpdateNodeResponse) String() string {
 func (*UpdateNodeResponse) ProtoMessage() {}
 
 func (x *UpdateNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[21]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1964,7 @@ func (x *UpdateNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodeResponse.ProtoReflect.Descriptor instead.
 func (*UpdateNodeResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UpdateNodeResponse) GetHeader() *ResponseHeader {
@@ -1610,7 +1983,7 @@ type ReplaceNodeRequest struct {
 
 func (x *ReplaceNodeRequest) Reset() {
 	*x = ReplaceNodeRequest{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[22]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1622,7 +1995,7 @@ func (x *ReplaceNodeRequest) String() string {
 func (*ReplaceNodeRequest) ProtoMessage() {}
 
 func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[22]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1635,7 +2008,7 @@ func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReplaceNodeRequest) GetNodeId() uint64 {
@@ -1659,7 +2032,7 @@ type ReplaceNodeResponse struct {
 
 func (x *ReplaceNodeResponse) Reset() {
 	*x = ReplaceNodeResponse{}
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[23]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +2044,7 @@ func (x *ReplaceNodeResponse) String() string {
 func (*ReplaceNodeResponse) ProtoMessage() {}
 
 func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_cluster_proto_msgTypes[23]
+	mi := &file_fencepost_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +2057,7 @@ func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_fencepost_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReplaceNodeResponse) GetHeader() *ResponseHeader {
@@ -1742,7 +2115,7 @@ var File_fencepost_v1_cluster_proto protoreflect.FileDescriptor
 const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1afencepost/v1/cluster.proto\x12\ffencepost.v1\x1a\x19fencepost/v1/issuer.proto\"\x0f\n" +
-	"\rStatusRequest\"\xb2\v\n" +
+	"\rStatusRequest\"\xe5\v\n" +
 	"\x0eStatusResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12&\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x12.fencepost.v1.RoleR\x04role\x12\x12\n" +
@@ -1786,7 +2159,9 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\bwarnings\x18# \x03(\tR\bwarnings\x12\x16\n" +
 	"\x06faults\x18$ \x03(\tR\x06faults\x12\"\n" +
 	"\rwhy_no_grants\x18% \x01(\tR\vwhyNoGrants\x12\x18\n" +
-	"\abacklog\x18& \x01(\x04R\abacklogB\x11\n" +
+	"\abacklog\x18& \x01(\x04R\abacklog\x12\x14\n" +
+	"\x05level\x18' \x01(\rR\x05level\x12\x1b\n" +
+	"\tlevel_max\x18( \x01(\rR\blevelMaxB\x11\n" +
 	"\x0f_tls_expires_atB\x13\n" +
 	"\x11_access_file_hashB\x11\n" +
 	"\x0f_avoids_leadingB\x1c\n" +
@@ -1819,8 +2194,29 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\arevoked\x18\x02 \x01(\v2\x15.fencepost.v1.RevokedH\x00R\arevoked\x12+\n" +
 	"\x05ended\x18\x03 \x01(\v2\x13.fencepost.v1.EndedH\x00R\x05ended\x121\n" +
 	"\aunknown\x18\x04 \x01(\v2\x15.fencepost.v1.UnknownH\x00R\aunknownB\t\n" +
-	"\aoutcome\"\t\n" +
-	"\aRevoked\"L\n" +
+	"\aoutcome\"#\n" +
+	"\aRevoked\x12\x18\n" +
+	"\aalready\x18\x01 \x01(\bR\aalready\"b\n" +
+	"\x16BeginRevocationRequest\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xaa\x02\n" +
+	"\x17BeginRevocationResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12;\n" +
+	"\apending\x18\x02 \x01(\v2\x1f.fencepost.v1.RevocationPendingH\x00R\apending\x121\n" +
+	"\arevoked\x18\x03 \x01(\v2\x15.fencepost.v1.RevokedH\x00R\arevoked\x12+\n" +
+	"\x05ended\x18\x04 \x01(\v2\x13.fencepost.v1.EndedH\x00R\x05ended\x121\n" +
+	"\aunknown\x18\x05 \x01(\v2\x15.fencepost.v1.UnknownH\x00R\aunknownB\t\n" +
+	"\aoutcome\"h\n" +
+	"\x11RevocationPending\x12\x16\n" +
+	"\x06holder\x18\x01 \x01(\tR\x06holder\x12!\n" +
+	"\fremaining_ms\x18\x02 \x01(\x04R\vremainingMs\x12\x18\n" +
+	"\aalready\x18\x03 \x01(\bR\aalready\"\x11\n" +
+	"\x0fFinalizeRequest\"x\n" +
+	"\x10FinalizeResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12\x14\n" +
+	"\x05level\x18\x02 \x01(\rR\x05level\x12\x18\n" +
+	"\aalready\x18\x03 \x01(\bR\aalready\"L\n" +
 	"\x11RaiseFloorRequest\x12\x14\n" +
 	"\x05above\x18\x01 \x01(\x04R\x05above\x12!\n" +
 	"\fbeyond_clock\x18\x02 \x01(\bR\vbeyondClock\"`\n" +
@@ -1869,11 +2265,13 @@ const file_fencepost_v1_cluster_proto_rawDesc = "" +
 	"\rROLE_FOLLOWER\x10\x02\x12\x12\n" +
 	"\x0eROLE_CANDIDATE\x10\x03\x12\x10\n" +
 	"\fROLE_LEARNER\x10\x04\x12\x10\n" +
-	"\fROLE_FORMING\x10\x052\xe7\x04\n" +
+	"\fROLE_FORMING\x10\x052\x92\x06\n" +
 	"\aCluster\x12C\n" +
 	"\x06Status\x12\x1b.fencepost.v1.StatusRequest\x1a\x1c.fencepost.v1.StatusResponse\x12C\n" +
 	"\x06WhoAmI\x12\x1b.fencepost.v1.WhoAmIRequest\x1a\x1c.fencepost.v1.WhoAmIResponse\x12C\n" +
-	"\x06Revoke\x12\x1b.fencepost.v1.RevokeRequest\x1a\x1c.fencepost.v1.RevokeResponse\x12O\n" +
+	"\x06Revoke\x12\x1b.fencepost.v1.RevokeRequest\x1a\x1c.fencepost.v1.RevokeResponse\x12^\n" +
+	"\x0fBeginRevocation\x12$.fencepost.v1.BeginRevocationRequest\x1a%.fencepost.v1.BeginRevocationResponse\x12I\n" +
+	"\bFinalize\x12\x1d.fencepost.v1.FinalizeRequest\x1a\x1e.fencepost.v1.FinalizeResponse\x12O\n" +
 	"\n" +
 	"RaiseFloor\x12\x1f.fencepost.v1.RaiseFloorRequest\x1a .fencepost.v1.RaiseFloorResponse\x12F\n" +
 	"\aAddNode\x12\x1c.fencepost.v1.AddNodeRequest\x1a\x1d.fencepost.v1.AddNodeResponse\x12F\n" +
@@ -1901,84 +2299,99 @@ func file_fencepost_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_fencepost_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_fencepost_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_fencepost_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_fencepost_v1_cluster_proto_goTypes = []any{
-	(Role)(0),                      // 0: fencepost.v1.Role
-	(*StatusRequest)(nil),          // 1: fencepost.v1.StatusRequest
-	(*StatusResponse)(nil),         // 2: fencepost.v1.StatusResponse
-	(*Member)(nil),                 // 3: fencepost.v1.Member
-	(*WhoAmIRequest)(nil),          // 4: fencepost.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),         // 5: fencepost.v1.WhoAmIResponse
-	(*RevokeRequest)(nil),          // 6: fencepost.v1.RevokeRequest
-	(*RevokeResponse)(nil),         // 7: fencepost.v1.RevokeResponse
-	(*Revoked)(nil),                // 8: fencepost.v1.Revoked
-	(*RaiseFloorRequest)(nil),      // 9: fencepost.v1.RaiseFloorRequest
-	(*RaiseFloorResponse)(nil),     // 10: fencepost.v1.RaiseFloorResponse
-	(*AddNodeRequest)(nil),         // 11: fencepost.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),        // 12: fencepost.v1.AddNodeResponse
-	(*PromoteRequest)(nil),         // 13: fencepost.v1.PromoteRequest
-	(*PromoteResponse)(nil),        // 14: fencepost.v1.PromoteResponse
-	(*RemoveNodeRequest)(nil),      // 15: fencepost.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),     // 16: fencepost.v1.RemoveNodeResponse
-	(*TransferLeaderRequest)(nil),  // 17: fencepost.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil), // 18: fencepost.v1.TransferLeaderResponse
-	(*FormClusterRequest)(nil),     // 19: fencepost.v1.FormClusterRequest
-	(*FormClusterResponse)(nil),    // 20: fencepost.v1.FormClusterResponse
-	(*UpdateNodeRequest)(nil),      // 21: fencepost.v1.UpdateNodeRequest
-	(*UpdateNodeResponse)(nil),     // 22: fencepost.v1.UpdateNodeResponse
-	(*ReplaceNodeRequest)(nil),     // 23: fencepost.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),    // 24: fencepost.v1.ReplaceNodeResponse
-	(*ResponseHeader)(nil),         // 25: fencepost.v1.ResponseHeader
-	(*Ended)(nil),                  // 26: fencepost.v1.Ended
-	(*Unknown)(nil),                // 27: fencepost.v1.Unknown
-	(*Leader)(nil),                 // 28: fencepost.v1.Leader
+	(Role)(0),                       // 0: fencepost.v1.Role
+	(*StatusRequest)(nil),           // 1: fencepost.v1.StatusRequest
+	(*StatusResponse)(nil),          // 2: fencepost.v1.StatusResponse
+	(*Member)(nil),                  // 3: fencepost.v1.Member
+	(*WhoAmIRequest)(nil),           // 4: fencepost.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 5: fencepost.v1.WhoAmIResponse
+	(*RevokeRequest)(nil),           // 6: fencepost.v1.RevokeRequest
+	(*RevokeResponse)(nil),          // 7: fencepost.v1.RevokeResponse
+	(*Revoked)(nil),                 // 8: fencepost.v1.Revoked
+	(*BeginRevocationRequest)(nil),  // 9: fencepost.v1.BeginRevocationRequest
+	(*BeginRevocationResponse)(nil), // 10: fencepost.v1.BeginRevocationResponse
+	(*RevocationPending)(nil),       // 11: fencepost.v1.RevocationPending
+	(*FinalizeRequest)(nil),         // 12: fencepost.v1.FinalizeRequest
+	(*FinalizeResponse)(nil),        // 13: fencepost.v1.FinalizeResponse
+	(*RaiseFloorRequest)(nil),       // 14: fencepost.v1.RaiseFloorRequest
+	(*RaiseFloorResponse)(nil),      // 15: fencepost.v1.RaiseFloorResponse
+	(*AddNodeRequest)(nil),          // 16: fencepost.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),         // 17: fencepost.v1.AddNodeResponse
+	(*PromoteRequest)(nil),          // 18: fencepost.v1.PromoteRequest
+	(*PromoteResponse)(nil),         // 19: fencepost.v1.PromoteResponse
+	(*RemoveNodeRequest)(nil),       // 20: fencepost.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),      // 21: fencepost.v1.RemoveNodeResponse
+	(*TransferLeaderRequest)(nil),   // 22: fencepost.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 23: fencepost.v1.TransferLeaderResponse
+	(*FormClusterRequest)(nil),      // 24: fencepost.v1.FormClusterRequest
+	(*FormClusterResponse)(nil),     // 25: fencepost.v1.FormClusterResponse
+	(*UpdateNodeRequest)(nil),       // 26: fencepost.v1.UpdateNodeRequest
+	(*UpdateNodeResponse)(nil),      // 27: fencepost.v1.UpdateNodeResponse
+	(*ReplaceNodeRequest)(nil),      // 28: fencepost.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),     // 29: fencepost.v1.ReplaceNodeResponse
+	(*ResponseHeader)(nil),          // 30: fencepost.v1.ResponseHeader
+	(*Ended)(nil),                   // 31: fencepost.v1.Ended
+	(*Unknown)(nil),                 // 32: fencepost.v1.Unknown
+	(*Leader)(nil),                  // 33: fencepost.v1.Leader
 }
 var file_fencepost_v1_cluster_proto_depIdxs = []int32{
-	25, // 0: fencepost.v1.StatusResponse.header:type_name -> fencepost.v1.ResponseHeader
+	30, // 0: fencepost.v1.StatusResponse.header:type_name -> fencepost.v1.ResponseHeader
 	0,  // 1: fencepost.v1.StatusResponse.role:type_name -> fencepost.v1.Role
 	3,  // 2: fencepost.v1.StatusResponse.members:type_name -> fencepost.v1.Member
-	25, // 3: fencepost.v1.WhoAmIResponse.header:type_name -> fencepost.v1.ResponseHeader
-	25, // 4: fencepost.v1.RevokeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	30, // 3: fencepost.v1.WhoAmIResponse.header:type_name -> fencepost.v1.ResponseHeader
+	30, // 4: fencepost.v1.RevokeResponse.header:type_name -> fencepost.v1.ResponseHeader
 	8,  // 5: fencepost.v1.RevokeResponse.revoked:type_name -> fencepost.v1.Revoked
-	26, // 6: fencepost.v1.RevokeResponse.ended:type_name -> fencepost.v1.Ended
-	27, // 7: fencepost.v1.RevokeResponse.unknown:type_name -> fencepost.v1.Unknown
-	25, // 8: fencepost.v1.RaiseFloorResponse.header:type_name -> fencepost.v1.ResponseHeader
-	25, // 9: fencepost.v1.AddNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
-	3,  // 10: fencepost.v1.AddNodeResponse.member:type_name -> fencepost.v1.Member
-	25, // 11: fencepost.v1.PromoteResponse.header:type_name -> fencepost.v1.ResponseHeader
-	25, // 12: fencepost.v1.RemoveNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
-	25, // 13: fencepost.v1.TransferLeaderResponse.header:type_name -> fencepost.v1.ResponseHeader
-	28, // 14: fencepost.v1.TransferLeaderResponse.leader:type_name -> fencepost.v1.Leader
-	25, // 15: fencepost.v1.FormClusterResponse.header:type_name -> fencepost.v1.ResponseHeader
-	25, // 16: fencepost.v1.UpdateNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
-	25, // 17: fencepost.v1.ReplaceNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
-	1,  // 18: fencepost.v1.Cluster.Status:input_type -> fencepost.v1.StatusRequest
-	4,  // 19: fencepost.v1.Cluster.WhoAmI:input_type -> fencepost.v1.WhoAmIRequest
-	6,  // 20: fencepost.v1.Cluster.Revoke:input_type -> fencepost.v1.RevokeRequest
-	9,  // 21: fencepost.v1.Cluster.RaiseFloor:input_type -> fencepost.v1.RaiseFloorRequest
-	11, // 22: fencepost.v1.Cluster.AddNode:input_type -> fencepost.v1.AddNodeRequest
-	13, // 23: fencepost.v1.Cluster.Promote:input_type -> fencepost.v1.PromoteRequest
-	15, // 24: fencepost.v1.Cluster.RemoveNode:input_type -> fencepost.v1.RemoveNodeRequest
-	17, // 25: fencepost.v1.Cluster.TransferLeader:input_type -> fencepost.v1.TransferLeaderRequest
-	19, // 26: fencepost.v1.Membership.FormCluster:input_type -> fencepost.v1.FormClusterRequest
-	21, // 27: fencepost.v1.Membership.UpdateNode:input_type -> fencepost.v1.UpdateNodeRequest
-	23, // 28: fencepost.v1.Membership.ReplaceNode:input_type -> fencepost.v1.ReplaceNodeRequest
-	2,  // 29: fencepost.v1.Cluster.Status:output_type -> fencepost.v1.StatusResponse
-	5,  // 30: fencepost.v1.Cluster.WhoAmI:output_type -> fencepost.v1.WhoAmIResponse
-	7,  // 31: fencepost.v1.Cluster.Revoke:output_type -> fencepost.v1.RevokeResponse
-	10, // 32: fencepost.v1.Cluster.RaiseFloor:output_type -> fencepost.v1.RaiseFloorResponse
-	12, // 33: fencepost.v1.Cluster.AddNode:output_type -> fencepost.v1.AddNodeResponse
-	14, // 34: fencepost.v1.Cluster.Promote:output_type -> fencepost.v1.PromoteResponse
-	16, // 35: fencepost.v1.Cluster.RemoveNode:output_type -> fencepost.v1.RemoveNodeResponse
-	18, // 36: fencepost.v1.Cluster.TransferLeader:output_type -> fencepost.v1.TransferLeaderResponse
-	20, // 37: fencepost.v1.Membership.FormCluster:output_type -> fencepost.v1.FormClusterResponse
-	22, // 38: fencepost.v1.Membership.UpdateNode:output_type -> fencepost.v1.UpdateNodeResponse
-	24, // 39: fencepost.v1.Membership.ReplaceNode:output_type -> fencepost.v1.ReplaceNodeResponse
-	29, // [29:40] is the sub-list for method output_type
-	18, // [18:29] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	31, // 6: fencepost.v1.RevokeResponse.ended:type_name -> fencepost.v1.Ended
+	32, // 7: fencepost.v1.RevokeResponse.unknown:type_name -> fencepost.v1.Unknown
+	30, // 8: fencepost.v1.BeginRevocationResponse.header:type_name -> fencepost.v1.ResponseHeader
+	11, // 9: fencepost.v1.BeginRevocationResponse.pending:type_name -> fencepost.v1.RevocationPending
+	8,  // 10: fencepost.v1.BeginRevocationResponse.revoked:type_name -> fencepost.v1.Revoked
+	31, // 11: fencepost.v1.BeginRevocationResponse.ended:type_name -> fencepost.v1.Ended
+	32, // 12: fencepost.v1.BeginRevocationResponse.unknown:type_name -> fencepost.v1.Unknown
+	30, // 13: fencepost.v1.FinalizeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	30, // 14: fencepost.v1.RaiseFloorResponse.header:type_name -> fencepost.v1.ResponseHeader
+	30, // 15: fencepost.v1.AddNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	3,  // 16: fencepost.v1.AddNodeResponse.member:type_name -> fencepost.v1.Member
+	30, // 17: fencepost.v1.PromoteResponse.header:type_name -> fencepost.v1.ResponseHeader
+	30, // 18: fencepost.v1.RemoveNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	30, // 19: fencepost.v1.TransferLeaderResponse.header:type_name -> fencepost.v1.ResponseHeader
+	33, // 20: fencepost.v1.TransferLeaderResponse.leader:type_name -> fencepost.v1.Leader
+	30, // 21: fencepost.v1.FormClusterResponse.header:type_name -> fencepost.v1.ResponseHeader
+	30, // 22: fencepost.v1.UpdateNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	30, // 23: fencepost.v1.ReplaceNodeResponse.header:type_name -> fencepost.v1.ResponseHeader
+	1,  // 24: fencepost.v1.Cluster.Status:input_type -> fencepost.v1.StatusRequest
+	4,  // 25: fencepost.v1.Cluster.WhoAmI:input_type -> fencepost.v1.WhoAmIRequest
+	6,  // 26: fencepost.v1.Cluster.Revoke:input_type -> fencepost.v1.RevokeRequest
+	9,  // 27: fencepost.v1.Cluster.BeginRevocation:input_type -> fencepost.v1.BeginRevocationRequest
+	12, // 28: fencepost.v1.Cluster.Finalize:input_type -> fencepost.v1.FinalizeRequest
+	14, // 29: fencepost.v1.Cluster.RaiseFloor:input_type -> fencepost.v1.RaiseFloorRequest
+	16, // 30: fencepost.v1.Cluster.AddNode:input_type -> fencepost.v1.AddNodeRequest
+	18, // 31: fencepost.v1.Cluster.Promote:input_type -> fencepost.v1.PromoteRequest
+	20, // 32: fencepost.v1.Cluster.RemoveNode:input_type -> fencepost.v1.RemoveNodeRequest
+	22, // 33: fencepost.v1.Cluster.TransferLeader:input_type -> fencepost.v1.TransferLeaderRequest
+	24, // 34: fencepost.v1.Membership.FormCluster:input_type -> fencepost.v1.FormClusterRequest
+	26, // 35: fencepost.v1.Membership.UpdateNode:input_type -> fencepost.v1.UpdateNodeRequest
+	28, // 36: fencepost.v1.Membership.ReplaceNode:input_type -> fencepost.v1.ReplaceNodeRequest
+	2,  // 37: fencepost.v1.Cluster.Status:output_type -> fencepost.v1.StatusResponse
+	5,  // 38: fencepost.v1.Cluster.WhoAmI:output_type -> fencepost.v1.WhoAmIResponse
+	7,  // 39: fencepost.v1.Cluster.Revoke:output_type -> fencepost.v1.RevokeResponse
+	10, // 40: fencepost.v1.Cluster.BeginRevocation:output_type -> fencepost.v1.BeginRevocationResponse
+	13, // 41: fencepost.v1.Cluster.Finalize:output_type -> fencepost.v1.FinalizeResponse
+	15, // 42: fencepost.v1.Cluster.RaiseFloor:output_type -> fencepost.v1.RaiseFloorResponse
+	17, // 43: fencepost.v1.Cluster.AddNode:output_type -> fencepost.v1.AddNodeResponse
+	19, // 44: fencepost.v1.Cluster.Promote:output_type -> fencepost.v1.PromoteResponse
+	21, // 45: fencepost.v1.Cluster.RemoveNode:output_type -> fencepost.v1.RemoveNodeResponse
+	23, // 46: fencepost.v1.Cluster.TransferLeader:output_type -> fencepost.v1.TransferLeaderResponse
+	25, // 47: fencepost.v1.Membership.FormCluster:output_type -> fencepost.v1.FormClusterResponse
+	27, // 48: fencepost.v1.Membership.UpdateNode:output_type -> fencepost.v1.UpdateNodeResponse
+	29, // 49: fencepost.v1.Membership.ReplaceNode:output_type -> fencepost.v1.ReplaceNodeResponse
+	37, // [37:50] is the sub-list for method output_type
+	24, // [24:37] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_fencepost_v1_cluster_proto_init() }
@@ -1994,7 +2407,13 @@ func file_fencepost_v1_cluster_proto_init() {
 		(*RevokeResponse_Ended)(nil),
 		(*RevokeResponse_Unknown)(nil),
 	}
-	file_fencepost_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{
+	file_fencepost_v1_cluster_proto_msgTypes[9].OneofWrappers = []any{
+		(*BeginRevocationResponse_Pending)(nil),
+		(*BeginRevocationResponse_Revoked)(nil),
+		(*BeginRevocationResponse_Ended)(nil),
+		(*BeginRevocationResponse_Unknown)(nil),
+	}
+	file_fencepost_v1_cluster_proto_msgTypes[28].OneofWrappers = []any{
 		(*ReplaceNodeResponse_NewNodeId)(nil),
 		(*ReplaceNodeResponse_WaitingFor)(nil),
 	}
@@ -2004,7 +2423,7 @@ func file_fencepost_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fencepost_v1_cluster_proto_rawDesc), len(file_fencepost_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   24,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

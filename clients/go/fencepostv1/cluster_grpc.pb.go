@@ -22,14 +22,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Cluster_Status_FullMethodName         = "/fencepost.v1.Cluster/Status"
-	Cluster_WhoAmI_FullMethodName         = "/fencepost.v1.Cluster/WhoAmI"
-	Cluster_Revoke_FullMethodName         = "/fencepost.v1.Cluster/Revoke"
-	Cluster_RaiseFloor_FullMethodName     = "/fencepost.v1.Cluster/RaiseFloor"
-	Cluster_AddNode_FullMethodName        = "/fencepost.v1.Cluster/AddNode"
-	Cluster_Promote_FullMethodName        = "/fencepost.v1.Cluster/Promote"
-	Cluster_RemoveNode_FullMethodName     = "/fencepost.v1.Cluster/RemoveNode"
-	Cluster_TransferLeader_FullMethodName = "/fencepost.v1.Cluster/TransferLeader"
+	Cluster_Status_FullMethodName          = "/fencepost.v1.Cluster/Status"
+	Cluster_WhoAmI_FullMethodName          = "/fencepost.v1.Cluster/WhoAmI"
+	Cluster_Revoke_FullMethodName          = "/fencepost.v1.Cluster/Revoke"
+	Cluster_BeginRevocation_FullMethodName = "/fencepost.v1.Cluster/BeginRevocation"
+	Cluster_Finalize_FullMethodName        = "/fencepost.v1.Cluster/Finalize"
+	Cluster_RaiseFloor_FullMethodName      = "/fencepost.v1.Cluster/RaiseFloor"
+	Cluster_AddNode_FullMethodName         = "/fencepost.v1.Cluster/AddNode"
+	Cluster_Promote_FullMethodName         = "/fencepost.v1.Cluster/Promote"
+	Cluster_RemoveNode_FullMethodName      = "/fencepost.v1.Cluster/RemoveNode"
+	Cluster_TransferLeader_FullMethodName  = "/fencepost.v1.Cluster/TransferLeader"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -40,8 +42,16 @@ type ClusterClient interface {
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// Returns the name and the permissions of the caller.
 	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error)
-	// Ends a grant. The request names the token, so a repeated or late call never affects a newer grant.
+	// Ends a grant at once, although its holder may still work. The request names the token, so a repeated or late call
+	// never affects a newer grant.
 	Revoke(ctx context.Context, in *RevokeRequest, opts ...grpc.CallOption) (*RevokeResponse, error)
+	// Revokes a grant, and lets its holder stop first. From now on, the grant cannot be renewed, resumed or superseded. It
+	// ends as REVOKED when its holder releases it, or with its lease. It ends at once if only a minimum hold remains.
+	// REFUSED until the cluster is finalized.
+	BeginRevocation(ctx context.Context, in *BeginRevocationRequest, opts ...grpc.CallOption) (*BeginRevocationResponse, error)
+	// Enables the log commands of the leader's version. REFUSED unless all members answer, and support them. After a
+	// success or an unknown outcome, no node can be downgraded. It may be repeated.
+	Finalize(ctx context.Context, in *FinalizeRequest, opts ...grpc.CallOption) (*FinalizeResponse, error)
 	// Makes all future tokens greater than a number, for instance than the tokens of a system that you migrate
 	// from. It never lowers anything.
 	RaiseFloor(ctx context.Context, in *RaiseFloorRequest, opts ...grpc.CallOption) (*RaiseFloorResponse, error)
@@ -88,6 +98,26 @@ func (c *clusterClient) Revoke(ctx context.Context, in *RevokeRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RevokeResponse)
 	err := c.cc.Invoke(ctx, Cluster_Revoke_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) BeginRevocation(ctx context.Context, in *BeginRevocationRequest, opts ...grpc.CallOption) (*BeginRevocationResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BeginRevocationResponse)
+	err := c.cc.Invoke(ctx, Cluster_BeginRevocation_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) Finalize(ctx context.Context, in *FinalizeRequest, opts ...grpc.CallOption) (*FinalizeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FinalizeResponse)
+	err := c.cc.Invoke(ctx, Cluster_Finalize_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -152,8 +182,16 @@ type ClusterServer interface {
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// Returns the name and the permissions of the caller.
 	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error)
-	// Ends a grant. The request names the token, so a repeated or late call never affects a newer grant.
+	// Ends a grant at once, although its holder may still work. The request names the token, so a repeated or late call
+	// never affects a newer grant.
 	Revoke(context.Context, *RevokeRequest) (*RevokeResponse, error)
+	// Revokes a grant, and lets its holder stop first. From now on, the grant cannot be renewed, resumed or superseded. It
+	// ends as REVOKED when its holder releases it, or with its lease. It ends at once if only a minimum hold remains.
+	// REFUSED until the cluster is finalized.
+	BeginRevocation(context.Context, *BeginRevocationRequest) (*BeginRevocationResponse, error)
+	// Enables the log commands of the leader's version. REFUSED unless all members answer, and support them. After a
+	// success or an unknown outcome, no node can be downgraded. It may be repeated.
+	Finalize(context.Context, *FinalizeRequest) (*FinalizeResponse, error)
 	// Makes all future tokens greater than a number, for instance than the tokens of a system that you migrate
 	// from. It never lowers anything.
 	RaiseFloor(context.Context, *RaiseFloorRequest) (*RaiseFloorResponse, error)
@@ -184,6 +222,12 @@ func (UnimplementedClusterServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoA
 }
 func (UnimplementedClusterServer) Revoke(context.Context, *RevokeRequest) (*RevokeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Revoke not implemented")
+}
+func (UnimplementedClusterServer) BeginRevocation(context.Context, *BeginRevocationRequest) (*BeginRevocationResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BeginRevocation not implemented")
+}
+func (UnimplementedClusterServer) Finalize(context.Context, *FinalizeRequest) (*FinalizeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Finalize not implemented")
 }
 func (UnimplementedClusterServer) RaiseFloor(context.Context, *RaiseFloorRequest) (*RaiseFloorResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RaiseFloor not implemented")
@@ -271,6 +315,42 @@ func _Cluster_Revoke_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).Revoke(ctx, req.(*RevokeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_BeginRevocation_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BeginRevocationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).BeginRevocation(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_BeginRevocation_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).BeginRevocation(ctx, req.(*BeginRevocationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_Finalize_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FinalizeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Finalize(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Finalize_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Finalize(ctx, req.(*FinalizeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -383,6 +463,14 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Revoke",
 			Handler:    _Cluster_Revoke_Handler,
+		},
+		{
+			MethodName: "BeginRevocation",
+			Handler:    _Cluster_BeginRevocation_Handler,
+		},
+		{
+			MethodName: "Finalize",
+			Handler:    _Cluster_Finalize_Handler,
 		},
 		{
 			MethodName: "RaiseFloor",

@@ -205,6 +205,8 @@ const (
 	WatchEventKind_WATCH_EVENT_KIND_WAITED_OUT       WatchEventKind = 9
 	WatchEventKind_WATCH_EVENT_KIND_PLACE_SUPERSEDED WatchEventKind = 10
 	WatchEventKind_WATCH_EVENT_KIND_DETACHED         WatchEventKind = 11
+	// The holder must stop. Its grant is live until REVOKED follows. Only if WatchRequest.pending_revocations is set.
+	WatchEventKind_WATCH_EVENT_KIND_REVOCATION_PENDING WatchEventKind = 12
 )
 
 // Enum value maps for WatchEventKind.
@@ -222,20 +224,22 @@ var (
 		9:  "WATCH_EVENT_KIND_WAITED_OUT",
 		10: "WATCH_EVENT_KIND_PLACE_SUPERSEDED",
 		11: "WATCH_EVENT_KIND_DETACHED",
+		12: "WATCH_EVENT_KIND_REVOCATION_PENDING",
 	}
 	WatchEventKind_value = map[string]int32{
-		"WATCH_EVENT_KIND_UNSPECIFIED":      0,
-		"WATCH_EVENT_KIND_GRANTED":          1,
-		"WATCH_EVENT_KIND_RENEWED":          2,
-		"WATCH_EVENT_KIND_RELEASED":         3,
-		"WATCH_EVENT_KIND_EXPIRED":          4,
-		"WATCH_EVENT_KIND_REVOKED":          5,
-		"WATCH_EVENT_KIND_SUPERSEDED":       6,
-		"WATCH_EVENT_KIND_QUEUED":           7,
-		"WATCH_EVENT_KIND_WITHDRAWN":        8,
-		"WATCH_EVENT_KIND_WAITED_OUT":       9,
-		"WATCH_EVENT_KIND_PLACE_SUPERSEDED": 10,
-		"WATCH_EVENT_KIND_DETACHED":         11,
+		"WATCH_EVENT_KIND_UNSPECIFIED":        0,
+		"WATCH_EVENT_KIND_GRANTED":            1,
+		"WATCH_EVENT_KIND_RENEWED":            2,
+		"WATCH_EVENT_KIND_RELEASED":           3,
+		"WATCH_EVENT_KIND_EXPIRED":            4,
+		"WATCH_EVENT_KIND_REVOKED":            5,
+		"WATCH_EVENT_KIND_SUPERSEDED":         6,
+		"WATCH_EVENT_KIND_QUEUED":             7,
+		"WATCH_EVENT_KIND_WITHDRAWN":          8,
+		"WATCH_EVENT_KIND_WAITED_OUT":         9,
+		"WATCH_EVENT_KIND_PLACE_SUPERSEDED":   10,
+		"WATCH_EVENT_KIND_DETACHED":           11,
+		"WATCH_EVENT_KIND_REVOCATION_PENDING": 12,
 	}
 )
 
@@ -1439,7 +1443,10 @@ type RenewItem struct {
 	// Rely only on the shortest TTL that any renewal of the grant has set or may still set. Renewals have no order:
 	// one that timed out may arrive after a later one, and then shortens the lease again. A holder that always
 	// sends 0 is not affected.
-	TtlMs         uint64 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlMs uint64 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// The work has ended for good, and the lease only keeps it from running again too soon: a minimum hold. A
+	// revocation then ends the grant at once, also one that is pending. A cluster that is not finalized ignores this.
+	Finished      bool `protobuf:"varint,5,opt,name=finished,proto3" json:"finished,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1500,6 +1507,13 @@ func (x *RenewItem) GetTtlMs() uint64 {
 		return x.TtlMs
 	}
 	return 0
+}
+
+func (x *RenewItem) GetFinished() bool {
+	if x != nil {
+		return x.Finished
+	}
+	return false
 }
 
 type RenewResponse struct {
@@ -2313,8 +2327,12 @@ type Grant struct {
 	GrantedAtUnixMs uint64 `protobuf:"varint,7,opt,name=granted_at_unix_ms,json=grantedAtUnixMs,proto3" json:"granted_at_unix_ms,omitempty"`
 	// When the lease expires without a renewal, on the same clock. For display only.
 	ExpiresAtUnixMs uint64 `protobuf:"varint,8,opt,name=expires_at_unix_ms,json=expiresAtUnixMs,proto3" json:"expires_at_unix_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Set while a revocation is pending: the grant ends when its holder releases it, or with its lease.
+	Revocation *Revocation `protobuf:"bytes,9,opt,name=revocation,proto3" json:"revocation,omitempty"`
+	// The work has ended, and only a minimum hold remains: see RenewItem.finished.
+	Finished      bool `protobuf:"varint,10,opt,name=finished,proto3" json:"finished,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Grant) Reset() {
@@ -2403,6 +2421,75 @@ func (x *Grant) GetExpiresAtUnixMs() uint64 {
 	return 0
 }
 
+func (x *Grant) GetRevocation() *Revocation {
+	if x != nil {
+		return x.Revocation
+	}
+	return nil
+}
+
+func (x *Grant) GetFinished() bool {
+	if x != nil {
+		return x.Finished
+	}
+	return false
+}
+
+// Who has revoked a grant, and why.
+type Revocation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if none was given.
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The operator's name in the access file. Empty without access control.
+	Operator      string `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revocation) Reset() {
+	*x = Revocation{}
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revocation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revocation) ProtoMessage() {}
+
+func (x *Revocation) ProtoReflect() protoreflect.Message {
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
+func (*Revocation) Descriptor() ([]byte, []int) {
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *Revocation) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Revocation) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
 type ListRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty lists all grants. At most 160 Unicode scalars.
@@ -2419,7 +2506,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[29]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2431,7 +2518,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[29]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2444,7 +2531,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{29}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListRequest) GetPrefix() string {
@@ -2487,7 +2574,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[30]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2586,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[30]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2599,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{30}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListResponse) GetHeader() *ResponseHeader {
@@ -2558,7 +2645,7 @@ type PipelineRequest struct {
 
 func (x *PipelineRequest) Reset() {
 	*x = PipelineRequest{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[31]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2570,7 +2657,7 @@ func (x *PipelineRequest) String() string {
 func (*PipelineRequest) ProtoMessage() {}
 
 func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[31]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2583,7 +2670,7 @@ func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineRequest.ProtoReflect.Descriptor instead.
 func (*PipelineRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{31}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PipelineRequest) GetId() uint64 {
@@ -2720,7 +2807,7 @@ type PipelineResponse struct {
 
 func (x *PipelineResponse) Reset() {
 	*x = PipelineResponse{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[32]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2819,7 @@ func (x *PipelineResponse) String() string {
 func (*PipelineResponse) ProtoMessage() {}
 
 func (x *PipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[32]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2832,7 @@ func (x *PipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineResponse.ProtoReflect.Descriptor instead.
 func (*PipelineResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{32}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PipelineResponse) GetId() uint64 {
@@ -2886,7 +2973,7 @@ type PipelineFailure struct {
 
 func (x *PipelineFailure) Reset() {
 	*x = PipelineFailure{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[33]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2898,7 +2985,7 @@ func (x *PipelineFailure) String() string {
 func (*PipelineFailure) ProtoMessage() {}
 
 func (x *PipelineFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[33]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2911,7 +2998,7 @@ func (x *PipelineFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineFailure.ProtoReflect.Descriptor instead.
 func (*PipelineFailure) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{33}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PipelineFailure) GetCode() int32 {
@@ -2946,7 +3033,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[34]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2958,7 +3045,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[34]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2971,7 +3058,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{34}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Cursor) GetClusterId() string {
@@ -3001,14 +3088,16 @@ type WatchRequest struct {
 	// Whether to include renewals, of which there are many.
 	Renewals bool `protobuf:"varint,4,opt,name=renewals,proto3" json:"renewals,omitempty"`
 	// How often to report progress without events, in milliseconds: 100 to 60,000; 0 means 5,000.
-	ProgressMs    uint32 `protobuf:"varint,5,opt,name=progress_ms,json=progressMs,proto3" json:"progress_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ProgressMs uint32 `protobuf:"varint,5,opt,name=progress_ms,json=progressMs,proto3" json:"progress_ms,omitempty"`
+	// Whether to include the events REVOCATION_PENDING.
+	PendingRevocations bool `protobuf:"varint,6,opt,name=pending_revocations,json=pendingRevocations,proto3" json:"pending_revocations,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[35]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3109,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[35]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3122,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{35}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WatchRequest) GetWhat() isWatchRequest_What {
@@ -3082,6 +3171,13 @@ func (x *WatchRequest) GetProgressMs() uint32 {
 	return 0
 }
 
+func (x *WatchRequest) GetPendingRevocations() bool {
+	if x != nil {
+		return x.PendingRevocations
+	}
+	return false
+}
+
 type isWatchRequest_What interface {
 	isWatchRequest_What()
 }
@@ -3113,7 +3209,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[36]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3125,7 +3221,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[36]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3138,7 +3234,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{36}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WatchResponse) GetHeader() *ResponseHeader {
@@ -3175,17 +3271,19 @@ type WatchEvent struct {
 	AfterWait bool `protobuf:"varint,6,opt,name=after_wait,json=afterWait,proto3" json:"after_wait,omitempty"`
 	// QUEUED: the position in the queue; 1 is next.
 	Position uint32 `protobuf:"varint,7,opt,name=position,proto3" json:"position,omitempty"`
-	// REVOKED: the operator's reason, if given.
+	// REVOKED, REVOCATION_PENDING: the operator's reason, if given.
 	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Milliseconds since 1970 on the leader's wall clock. For display only.
-	AtUnixMs      uint64 `protobuf:"varint,9,opt,name=at_unix_ms,json=atUnixMs,proto3" json:"at_unix_ms,omitempty"`
+	AtUnixMs uint64 `protobuf:"varint,9,opt,name=at_unix_ms,json=atUnixMs,proto3" json:"at_unix_ms,omitempty"`
+	// REVOKED, REVOCATION_PENDING: as in Revocation.
+	Operator      string `protobuf:"bytes,10,opt,name=operator,proto3" json:"operator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchEvent) Reset() {
 	*x = WatchEvent{}
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[37]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3197,7 +3295,7 @@ func (x *WatchEvent) String() string {
 func (*WatchEvent) ProtoMessage() {}
 
 func (x *WatchEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_fencepost_v1_issuer_proto_msgTypes[37]
+	mi := &file_fencepost_v1_issuer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3210,7 +3308,7 @@ func (x *WatchEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEvent.ProtoReflect.Descriptor instead.
 func (*WatchEvent) Descriptor() ([]byte, []int) {
-	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{37}
+	return file_fencepost_v1_issuer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WatchEvent) GetKind() WatchEventKind {
@@ -3274,6 +3372,13 @@ func (x *WatchEvent) GetAtUnixMs() uint64 {
 		return x.AtUnixMs
 	}
 	return 0
+}
+
+func (x *WatchEvent) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
 }
 
 var File_fencepost_v1_issuer_proto protoreflect.FileDescriptor
@@ -3355,12 +3460,13 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\x03how\x18\x02 \x01(\x0e2\x16.fencepost.v1.EndedHowR\x03how\"\t\n" +
 	"\aUnknown\"=\n" +
 	"\fRenewRequest\x12-\n" +
-	"\x05items\x18\x01 \x03(\v2\x17.fencepost.v1.RenewItemR\x05items\"l\n" +
+	"\x05items\x18\x01 \x03(\v2\x17.fencepost.v1.RenewItemR\x05items\"\x88\x01\n" +
 	"\tRenewItem\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x15\n" +
-	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\"}\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\x12\x1a\n" +
+	"\bfinished\x18\x05 \x01(\bR\bfinished\"}\n" +
 	"\rRenewResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x126\n" +
 	"\boutcomes\x18\x02 \x03(\v2\x1a.fencepost.v1.RenewOutcomeR\boutcomes\"\xac\x01\n" +
@@ -3409,7 +3515,7 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12)\n" +
 	"\x05grant\x18\x02 \x01(\v2\x13.fencepost.v1.GrantR\x05grant\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\rR\x05queue\x12\x1a\n" +
-	"\bposition\x18\x04 \x01(\rR\bposition\"\x96\x02\n" +
+	"\bposition\x18\x04 \x01(\rR\bposition\"\xec\x02\n" +
 	"\x05Grant\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12)\n" +
@@ -3418,7 +3524,16 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\fremaining_ms\x18\x05 \x01(\x04R\vremainingMs\x12\x1a\n" +
 	"\brenewals\x18\x06 \x01(\x04R\brenewals\x12+\n" +
 	"\x12granted_at_unix_ms\x18\a \x01(\x04R\x0fgrantedAtUnixMs\x12+\n" +
-	"\x12expires_at_unix_ms\x18\b \x01(\x04R\x0fexpiresAtUnixMs\"\x82\x01\n" +
+	"\x12expires_at_unix_ms\x18\b \x01(\x04R\x0fexpiresAtUnixMs\x128\n" +
+	"\n" +
+	"revocation\x18\t \x01(\v2\x18.fencepost.v1.RevocationR\n" +
+	"revocation\x12\x1a\n" +
+	"\bfinished\x18\n" +
+	" \x01(\bR\bfinished\"@\n" +
+	"\n" +
+	"Revocation\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x1a\n" +
+	"\boperator\x18\x02 \x01(\tR\boperator\"\x82\x01\n" +
 	"\vListRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -3458,19 +3573,20 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\x06Cursor\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\xb7\x01\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\xe8\x01\n" +
 	"\fWatchRequest\x12\x1c\n" +
 	"\bresource\x18\x01 \x01(\tH\x00R\bresource\x12\x18\n" +
 	"\x06prefix\x18\x02 \x01(\tH\x00R\x06prefix\x12*\n" +
 	"\x05after\x18\x03 \x01(\v2\x14.fencepost.v1.CursorR\x05after\x12\x1a\n" +
 	"\brenewals\x18\x04 \x01(\bR\brenewals\x12\x1f\n" +
 	"\vprogress_ms\x18\x05 \x01(\rR\n" +
-	"progressMsB\x06\n" +
+	"progressMs\x12/\n" +
+	"\x13pending_revocations\x18\x06 \x01(\bR\x12pendingRevocationsB\x06\n" +
 	"\x04what\"\xa5\x01\n" +
 	"\rWatchResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x12,\n" +
 	"\x06cursor\x18\x02 \x01(\v2\x14.fencepost.v1.CursorR\x06cursor\x120\n" +
-	"\x06events\x18\x03 \x03(\v2\x18.fencepost.v1.WatchEventR\x06events\"\xa9\x02\n" +
+	"\x06events\x18\x03 \x03(\v2\x18.fencepost.v1.WatchEventR\x06events\"\xc5\x02\n" +
 	"\n" +
 	"WatchEvent\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.fencepost.v1.WatchEventKindR\x04kind\x12\x1a\n" +
@@ -3483,7 +3599,9 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\bposition\x18\a \x01(\rR\bposition\x12\x16\n" +
 	"\x06reason\x18\b \x01(\tR\x06reason\x12\x1c\n" +
 	"\n" +
-	"at_unix_ms\x18\t \x01(\x04R\batUnixMs*\x84\x01\n" +
+	"at_unix_ms\x18\t \x01(\x04R\batUnixMs\x12\x1a\n" +
+	"\boperator\x18\n" +
+	" \x01(\tR\boperator*\x84\x01\n" +
 	"\aLeftHow\x12\x18\n" +
 	"\x14LEFT_HOW_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12LEFT_HOW_WITHDRAWN\x10\x01\x12\x17\n" +
@@ -3495,7 +3613,7 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\x12ENDED_HOW_RELEASED\x10\x01\x12\x15\n" +
 	"\x11ENDED_HOW_EXPIRED\x10\x02\x12\x15\n" +
 	"\x11ENDED_HOW_REVOKED\x10\x03\x12\x18\n" +
-	"\x14ENDED_HOW_SUPERSEDED\x10\x04*\x8e\x03\n" +
+	"\x14ENDED_HOW_SUPERSEDED\x10\x04*\xb7\x03\n" +
 	"\x0eWatchEventKind\x12 \n" +
 	"\x1cWATCH_EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18WATCH_EVENT_KIND_GRANTED\x10\x01\x12\x1c\n" +
@@ -3509,7 +3627,8 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\x1bWATCH_EVENT_KIND_WAITED_OUT\x10\t\x12%\n" +
 	"!WATCH_EVENT_KIND_PLACE_SUPERSEDED\x10\n" +
 	"\x12\x1d\n" +
-	"\x19WATCH_EVENT_KIND_DETACHED\x10\v2\xbf\x04\n" +
+	"\x19WATCH_EVENT_KIND_DETACHED\x10\v\x12'\n" +
+	"#WATCH_EVENT_KIND_REVOCATION_PENDING\x10\f2\xbf\x04\n" +
 	"\x06Issuer\x12F\n" +
 	"\aAcquire\x12\x1c.fencepost.v1.AcquireRequest\x1a\x1d.fencepost.v1.AcquireResponse\x12I\n" +
 	"\bWithdraw\x12\x1d.fencepost.v1.WithdrawRequest\x1a\x1e.fencepost.v1.WithdrawResponse\x12@\n" +
@@ -3535,7 +3654,7 @@ func file_fencepost_v1_issuer_proto_rawDescGZIP() []byte {
 }
 
 var file_fencepost_v1_issuer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_fencepost_v1_issuer_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_fencepost_v1_issuer_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_fencepost_v1_issuer_proto_goTypes = []any{
 	(LeftHow)(0),             // 0: fencepost.v1.LeftHow
 	(EndedHow)(0),            // 1: fencepost.v1.EndedHow
@@ -3569,15 +3688,16 @@ var file_fencepost_v1_issuer_proto_goTypes = []any{
 	(*InspectRequest)(nil),   // 29: fencepost.v1.InspectRequest
 	(*InspectResponse)(nil),  // 30: fencepost.v1.InspectResponse
 	(*Grant)(nil),            // 31: fencepost.v1.Grant
-	(*ListRequest)(nil),      // 32: fencepost.v1.ListRequest
-	(*ListResponse)(nil),     // 33: fencepost.v1.ListResponse
-	(*PipelineRequest)(nil),  // 34: fencepost.v1.PipelineRequest
-	(*PipelineResponse)(nil), // 35: fencepost.v1.PipelineResponse
-	(*PipelineFailure)(nil),  // 36: fencepost.v1.PipelineFailure
-	(*Cursor)(nil),           // 37: fencepost.v1.Cursor
-	(*WatchRequest)(nil),     // 38: fencepost.v1.WatchRequest
-	(*WatchResponse)(nil),    // 39: fencepost.v1.WatchResponse
-	(*WatchEvent)(nil),       // 40: fencepost.v1.WatchEvent
+	(*Revocation)(nil),       // 32: fencepost.v1.Revocation
+	(*ListRequest)(nil),      // 33: fencepost.v1.ListRequest
+	(*ListResponse)(nil),     // 34: fencepost.v1.ListResponse
+	(*PipelineRequest)(nil),  // 35: fencepost.v1.PipelineRequest
+	(*PipelineResponse)(nil), // 36: fencepost.v1.PipelineResponse
+	(*PipelineFailure)(nil),  // 37: fencepost.v1.PipelineFailure
+	(*Cursor)(nil),           // 38: fencepost.v1.Cursor
+	(*WatchRequest)(nil),     // 39: fencepost.v1.WatchRequest
+	(*WatchResponse)(nil),    // 40: fencepost.v1.WatchResponse
+	(*WatchEvent)(nil),       // 41: fencepost.v1.WatchEvent
 }
 var file_fencepost_v1_issuer_proto_depIdxs = []int32{
 	4,  // 0: fencepost.v1.ResponseHeader.leader:type_name -> fencepost.v1.Leader
@@ -3617,50 +3737,51 @@ var file_fencepost_v1_issuer_proto_depIdxs = []int32{
 	3,  // 34: fencepost.v1.InspectResponse.header:type_name -> fencepost.v1.ResponseHeader
 	31, // 35: fencepost.v1.InspectResponse.grant:type_name -> fencepost.v1.Grant
 	5,  // 36: fencepost.v1.Grant.token:type_name -> fencepost.v1.Token
-	3,  // 37: fencepost.v1.ListResponse.header:type_name -> fencepost.v1.ResponseHeader
-	31, // 38: fencepost.v1.ListResponse.grants:type_name -> fencepost.v1.Grant
-	7,  // 39: fencepost.v1.PipelineRequest.acquire:type_name -> fencepost.v1.AcquireRequest
-	18, // 40: fencepost.v1.PipelineRequest.renew:type_name -> fencepost.v1.RenewRequest
-	23, // 41: fencepost.v1.PipelineRequest.release:type_name -> fencepost.v1.ReleaseRequest
-	10, // 42: fencepost.v1.PipelineRequest.withdraw:type_name -> fencepost.v1.WithdrawRequest
-	29, // 43: fencepost.v1.PipelineRequest.inspect:type_name -> fencepost.v1.InspectRequest
-	32, // 44: fencepost.v1.PipelineRequest.list:type_name -> fencepost.v1.ListRequest
-	8,  // 45: fencepost.v1.PipelineResponse.acquire:type_name -> fencepost.v1.AcquireResponse
-	20, // 46: fencepost.v1.PipelineResponse.renew:type_name -> fencepost.v1.RenewResponse
-	24, // 47: fencepost.v1.PipelineResponse.release:type_name -> fencepost.v1.ReleaseResponse
-	11, // 48: fencepost.v1.PipelineResponse.withdraw:type_name -> fencepost.v1.WithdrawResponse
-	30, // 49: fencepost.v1.PipelineResponse.inspect:type_name -> fencepost.v1.InspectResponse
-	33, // 50: fencepost.v1.PipelineResponse.list:type_name -> fencepost.v1.ListResponse
-	36, // 51: fencepost.v1.PipelineResponse.failure:type_name -> fencepost.v1.PipelineFailure
-	37, // 52: fencepost.v1.WatchRequest.after:type_name -> fencepost.v1.Cursor
-	3,  // 53: fencepost.v1.WatchResponse.header:type_name -> fencepost.v1.ResponseHeader
-	37, // 54: fencepost.v1.WatchResponse.cursor:type_name -> fencepost.v1.Cursor
-	40, // 55: fencepost.v1.WatchResponse.events:type_name -> fencepost.v1.WatchEvent
-	2,  // 56: fencepost.v1.WatchEvent.kind:type_name -> fencepost.v1.WatchEventKind
-	5,  // 57: fencepost.v1.WatchEvent.token:type_name -> fencepost.v1.Token
-	7,  // 58: fencepost.v1.Issuer.Acquire:input_type -> fencepost.v1.AcquireRequest
-	10, // 59: fencepost.v1.Issuer.Withdraw:input_type -> fencepost.v1.WithdrawRequest
-	18, // 60: fencepost.v1.Issuer.Renew:input_type -> fencepost.v1.RenewRequest
-	23, // 61: fencepost.v1.Issuer.Release:input_type -> fencepost.v1.ReleaseRequest
-	29, // 62: fencepost.v1.Issuer.Inspect:input_type -> fencepost.v1.InspectRequest
-	32, // 63: fencepost.v1.Issuer.List:input_type -> fencepost.v1.ListRequest
-	34, // 64: fencepost.v1.Issuer.Pipeline:input_type -> fencepost.v1.PipelineRequest
-	38, // 65: fencepost.v1.Issuer.Watch:input_type -> fencepost.v1.WatchRequest
-	26, // 66: fencepost.v1.Tickets.Resume:input_type -> fencepost.v1.ResumeRequest
-	8,  // 67: fencepost.v1.Issuer.Acquire:output_type -> fencepost.v1.AcquireResponse
-	11, // 68: fencepost.v1.Issuer.Withdraw:output_type -> fencepost.v1.WithdrawResponse
-	20, // 69: fencepost.v1.Issuer.Renew:output_type -> fencepost.v1.RenewResponse
-	24, // 70: fencepost.v1.Issuer.Release:output_type -> fencepost.v1.ReleaseResponse
-	30, // 71: fencepost.v1.Issuer.Inspect:output_type -> fencepost.v1.InspectResponse
-	33, // 72: fencepost.v1.Issuer.List:output_type -> fencepost.v1.ListResponse
-	35, // 73: fencepost.v1.Issuer.Pipeline:output_type -> fencepost.v1.PipelineResponse
-	39, // 74: fencepost.v1.Issuer.Watch:output_type -> fencepost.v1.WatchResponse
-	27, // 75: fencepost.v1.Tickets.Resume:output_type -> fencepost.v1.ResumeResponse
-	67, // [67:76] is the sub-list for method output_type
-	58, // [58:67] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	32, // 37: fencepost.v1.Grant.revocation:type_name -> fencepost.v1.Revocation
+	3,  // 38: fencepost.v1.ListResponse.header:type_name -> fencepost.v1.ResponseHeader
+	31, // 39: fencepost.v1.ListResponse.grants:type_name -> fencepost.v1.Grant
+	7,  // 40: fencepost.v1.PipelineRequest.acquire:type_name -> fencepost.v1.AcquireRequest
+	18, // 41: fencepost.v1.PipelineRequest.renew:type_name -> fencepost.v1.RenewRequest
+	23, // 42: fencepost.v1.PipelineRequest.release:type_name -> fencepost.v1.ReleaseRequest
+	10, // 43: fencepost.v1.PipelineRequest.withdraw:type_name -> fencepost.v1.WithdrawRequest
+	29, // 44: fencepost.v1.PipelineRequest.inspect:type_name -> fencepost.v1.InspectRequest
+	33, // 45: fencepost.v1.PipelineRequest.list:type_name -> fencepost.v1.ListRequest
+	8,  // 46: fencepost.v1.PipelineResponse.acquire:type_name -> fencepost.v1.AcquireResponse
+	20, // 47: fencepost.v1.PipelineResponse.renew:type_name -> fencepost.v1.RenewResponse
+	24, // 48: fencepost.v1.PipelineResponse.release:type_name -> fencepost.v1.ReleaseResponse
+	11, // 49: fencepost.v1.PipelineResponse.withdraw:type_name -> fencepost.v1.WithdrawResponse
+	30, // 50: fencepost.v1.PipelineResponse.inspect:type_name -> fencepost.v1.InspectResponse
+	34, // 51: fencepost.v1.PipelineResponse.list:type_name -> fencepost.v1.ListResponse
+	37, // 52: fencepost.v1.PipelineResponse.failure:type_name -> fencepost.v1.PipelineFailure
+	38, // 53: fencepost.v1.WatchRequest.after:type_name -> fencepost.v1.Cursor
+	3,  // 54: fencepost.v1.WatchResponse.header:type_name -> fencepost.v1.ResponseHeader
+	38, // 55: fencepost.v1.WatchResponse.cursor:type_name -> fencepost.v1.Cursor
+	41, // 56: fencepost.v1.WatchResponse.events:type_name -> fencepost.v1.WatchEvent
+	2,  // 57: fencepost.v1.WatchEvent.kind:type_name -> fencepost.v1.WatchEventKind
+	5,  // 58: fencepost.v1.WatchEvent.token:type_name -> fencepost.v1.Token
+	7,  // 59: fencepost.v1.Issuer.Acquire:input_type -> fencepost.v1.AcquireRequest
+	10, // 60: fencepost.v1.Issuer.Withdraw:input_type -> fencepost.v1.WithdrawRequest
+	18, // 61: fencepost.v1.Issuer.Renew:input_type -> fencepost.v1.RenewRequest
+	23, // 62: fencepost.v1.Issuer.Release:input_type -> fencepost.v1.ReleaseRequest
+	29, // 63: fencepost.v1.Issuer.Inspect:input_type -> fencepost.v1.InspectRequest
+	33, // 64: fencepost.v1.Issuer.List:input_type -> fencepost.v1.ListRequest
+	35, // 65: fencepost.v1.Issuer.Pipeline:input_type -> fencepost.v1.PipelineRequest
+	39, // 66: fencepost.v1.Issuer.Watch:input_type -> fencepost.v1.WatchRequest
+	26, // 67: fencepost.v1.Tickets.Resume:input_type -> fencepost.v1.ResumeRequest
+	8,  // 68: fencepost.v1.Issuer.Acquire:output_type -> fencepost.v1.AcquireResponse
+	11, // 69: fencepost.v1.Issuer.Withdraw:output_type -> fencepost.v1.WithdrawResponse
+	20, // 70: fencepost.v1.Issuer.Renew:output_type -> fencepost.v1.RenewResponse
+	24, // 71: fencepost.v1.Issuer.Release:output_type -> fencepost.v1.ReleaseResponse
+	30, // 72: fencepost.v1.Issuer.Inspect:output_type -> fencepost.v1.InspectResponse
+	34, // 73: fencepost.v1.Issuer.List:output_type -> fencepost.v1.ListResponse
+	36, // 74: fencepost.v1.Issuer.Pipeline:output_type -> fencepost.v1.PipelineResponse
+	40, // 75: fencepost.v1.Issuer.Watch:output_type -> fencepost.v1.WatchResponse
+	27, // 76: fencepost.v1.Tickets.Resume:output_type -> fencepost.v1.ResumeResponse
+	68, // [68:77] is the sub-list for method output_type
+	59, // [59:68] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_fencepost_v1_issuer_proto_init() }
@@ -3696,7 +3817,7 @@ func file_fencepost_v1_issuer_proto_init() {
 		(*ResumeResponse_Refused)(nil),
 		(*ResumeResponse_Left)(nil),
 	}
-	file_fencepost_v1_issuer_proto_msgTypes[31].OneofWrappers = []any{
+	file_fencepost_v1_issuer_proto_msgTypes[32].OneofWrappers = []any{
 		(*PipelineRequest_Acquire)(nil),
 		(*PipelineRequest_Renew)(nil),
 		(*PipelineRequest_Release)(nil),
@@ -3704,7 +3825,7 @@ func file_fencepost_v1_issuer_proto_init() {
 		(*PipelineRequest_Inspect)(nil),
 		(*PipelineRequest_List)(nil),
 	}
-	file_fencepost_v1_issuer_proto_msgTypes[32].OneofWrappers = []any{
+	file_fencepost_v1_issuer_proto_msgTypes[33].OneofWrappers = []any{
 		(*PipelineResponse_Acquire)(nil),
 		(*PipelineResponse_Renew)(nil),
 		(*PipelineResponse_Release)(nil),
@@ -3713,7 +3834,7 @@ func file_fencepost_v1_issuer_proto_init() {
 		(*PipelineResponse_List)(nil),
 		(*PipelineResponse_Failure)(nil),
 	}
-	file_fencepost_v1_issuer_proto_msgTypes[35].OneofWrappers = []any{
+	file_fencepost_v1_issuer_proto_msgTypes[36].OneofWrappers = []any{
 		(*WatchRequest_Resource)(nil),
 		(*WatchRequest_Prefix)(nil),
 	}
@@ -3723,7 +3844,7 @@ func file_fencepost_v1_issuer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fencepost_v1_issuer_proto_rawDesc), len(file_fencepost_v1_issuer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -85,7 +85,8 @@ type IssuerClient interface {
 	// Acquires a resource. It is granted if it is free, or if the same holder has it; the holder's earlier
 	// grant is then superseded and the new token is higher. Otherwise a request without a wait is answered with
 	// `held` and changes nothing. A request with a wait joins the resource's queue, first come, first served;
-	// the response comes when it is granted or its wait ends.
+	// the response comes when it is granted or its wait ends. A grant with a pending revocation counts as that of
+	// another holder.
 	//
 	// A waiter keeps its position only while a call for it is open at some node. After a lost connection,
 	// immediately send the same request id to any node, with a higher attempt and the same wait. The position
@@ -104,8 +105,12 @@ type IssuerClient interface {
 	// change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
 	// others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
 	// caller, the others are renewed, and then the call fails with INVALID_FIELD.
+	//
+	// After `ended` with REVOKED, the grant may keep its resource until its lease ends. Stop the work, and then send
+	// Release, so that the next holder can begin.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
-	// Releases a grant. It may be repeated: the outcome is `released` again.
+	// Releases a grant. It may be repeated: the outcome is `released` again. It also ends a grant with a pending
+	// revocation; the outcome is then `ended` with REVOKED.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
 	// Returns the current grant of a resource. Without after_token, it is linearizable: it reflects every grant
 	// acknowledged before the call.
@@ -248,7 +253,8 @@ type IssuerServer interface {
 	// Acquires a resource. It is granted if it is free, or if the same holder has it; the holder's earlier
 	// grant is then superseded and the new token is higher. Otherwise a request without a wait is answered with
 	// `held` and changes nothing. A request with a wait joins the resource's queue, first come, first served;
-	// the response comes when it is granted or its wait ends.
+	// the response comes when it is granted or its wait ends. A grant with a pending revocation counts as that of
+	// another holder.
 	//
 	// A waiter keeps its position only while a call for it is open at some node. After a lost connection,
 	// immediately send the same request id to any node, with a higher attempt and the same wait. The position
@@ -267,8 +273,12 @@ type IssuerServer interface {
 	// change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
 	// others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
 	// caller, the others are renewed, and then the call fails with INVALID_FIELD.
+	//
+	// After `ended` with REVOKED, the grant may keep its resource until its lease ends. Stop the work, and then send
+	// Release, so that the next holder can begin.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
-	// Releases a grant. It may be repeated: the outcome is `released` again.
+	// Releases a grant. It may be repeated: the outcome is `released` again. It also ends a grant with a pending
+	// revocation; the outcome is then `ended` with REVOKED.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
 	// Returns the current grant of a resource. Without after_token, it is linearizable: it reflects every grant
 	// acknowledged before the call.

@@ -16,6 +16,7 @@ from fencepost.v1 import issuer_pb2 as pb
 PATIENCE = 60
 # No float has this value.
 TOKEN = 2**53 + 1
+REVOKED_RENEWAL = {"outcomes": [{"ended": {"how": "ENDED_HOW_REVOKED"}}]}
 
 
 def eventually(condition):

@@ -147,7 +147,7 @@ def test_minimum_hold_outlasts_an_unknown_end(cluster, client, clock, end):
         clock.advance(100)
         if end == "interrupt":
             raise KeyboardInterrupt
-        client.close() if end == "close" else lease._grant.end(_loss.REVOKED)
+        client.close() if end == "close" else lease._grant.end(_loss.SUPERSEDED)
     assert cluster.requests("Acquire")[0].ttl_ms == 600_000
     assert [(r.items[0].token, r.items[0].ttl_ms) for r in cluster.requests("Renew")] == [
         (TOKEN, 500_000)

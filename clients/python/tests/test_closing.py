@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from fake_cluster import PATIENCE, eventually
+from fake_cluster import PATIENCE, REVOKED_RENEWAL, FakeCluster, eventually
 
 from fencepost import Client, LeaseLostError, NotAcquiredError
 from fencepost.testing import MemoryCluster
@@ -89,15 +89,51 @@ def test_lock_of_work_that_outlasts_the_timeout_expires(
     eventually(lambda: caplog.text.count("the work under r still runs") == 1)
 
 
-def test_close_does_not_wait_for_work_that_has_lost_its_lock(
-    memory: MemoryCluster, background: Background
+def test_close_does_not_wait_for_revoked_work_after_its_deadline(
+    memory: MemoryCluster, background: Background, clock: Any
 ) -> None:
     client = memory.client(timeout=LONG)
-    work = Work(background, client.hold("r"))
+    work = Work(background, client.hold("r", ttl=30))
     memory.revoke("r")
+    clock.advance(30)
     background(client.close).result(PATIENCE)
     work.end.set()
     assert work.cause.result(PATIENCE) == "revoked"
+
+
+def revoked_work(cluster: FakeCluster, client: Client, clock: Any, background: Background) -> Work:
+    work = Work(background, client.hold("r", ttl=30))
+    cluster.script("Renew", REVOKED_RENEWAL)
+    clock.advance(11)
+    assert work.was_asked.wait(PATIENCE)
+    return work
+
+
+def test_close_releases_a_revoked_lock_only_after_its_work(
+    cluster: FakeCluster, client: Client, clock: Any, background: Background
+) -> None:
+    work = revoked_work(cluster, client, clock, background)
+    client.hold("acquired").acquire()
+    closed = background(client.close)
+    cluster.await_calls("Release")
+    assert cluster.resources("Release") == ["acquired"]
+    assert not closed.done()
+    work.end.set()
+    closed.result(PATIENCE)
+    assert work.cause.result(PATIENCE) == "revoked"
+    assert cluster.resources("Release") == ["acquired", "r"]
+
+
+def test_revoked_work_that_outlasts_the_timeout_is_not_released(
+    cluster: FakeCluster, client: Client, clock: Any, background: Background
+) -> None:
+    work = revoked_work(cluster, client, clock, background)
+    for worker in client._runtime._workers.values():
+        worker._timeout = 0.1
+    client.close()
+    work.end.set()
+    assert work.cause.result(PATIENCE) == "revoked"
+    assert not cluster.calls["Release"]
 
 
 @pytest.mark.parametrize("way", ["call", "signal", "loop"])

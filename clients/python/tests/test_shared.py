@@ -200,7 +200,9 @@ def test_other_events_and_failed_reads_prove_nothing(
     side: Side, cluster: FakeCluster, client: Client
 ) -> None:
     cluster.script(side.read, side.found(), fail("UNAVAILABLE"), hang)
-    cluster.script("Watch", events(renewed=EARLIER, released=EARLIER - 1))
+    cluster.script(
+        "Watch", events(renewed=EARLIER, revocation_pending=EARLIER, released=EARLIER - 1)
+    )
     # On a busy machine, the wait can end before the read fails.
     with pytest.raises((CallFailedError, NotAcquiredError), match=f"an outage|holder-{EARLIER}"):
         side.hold(client, wait=0.4).acquire()
@@ -231,6 +233,19 @@ def test_revocation_after_the_last_end_in_one_message_is_a_loss(
     cluster.script("Watch", events(released=EARLIER, revoked=TOKEN))
     with pytest.raises(LeaseLostError, match="revoked"):
         side.hold(client, wait=PATIENCE).acquire()
+
+
+@both_sides
+@pytest.mark.usefixtures("_no_polling")
+def test_pending_revocation_of_the_own_grant_is_a_loss(
+    side: Side, cluster: FakeCluster, client: Client
+) -> None:
+    cluster.script(side.read, side.found())
+    cluster.script("Watch", events(released=EARLIER, revocation_pending=TOKEN))
+    with pytest.raises(LeaseLostError, match="revoked"):
+        side.hold(client, wait=PATIENCE).acquire()
+    assert cluster.requests("Watch")[0].pending_revocations
+    assert cluster.resources("Release") == cluster.resources("Acquire")
 
 
 @pytest.mark.usefixtures("_no_polling")

@@ -27,11 +27,20 @@ export interface RequestKey {
   attempt: number;
 }
 
+/** What the last renewal of a minimum hold says. */
+interface Minimum {
+  /** The end of the minimum hold. This and the times of a job are by `nowMs`. */
+  keepUntil: number;
+  /** Whether the work has returned. */
+  isFinished: boolean;
+}
+
+const NO_MINIMUM: Minimum = { keepUntil: -Infinity, isFinished: false };
+
 interface CleanupJob {
   /** A request to withdraw, or a grant to release. */
   key: RequestKey | GrantKey;
-  /** The end of the minimum hold. This and the other times are by `nowMs`. */
-  keepUntil: number;
+  minimum: Minimum;
   addedAt: number;
   giveUpAt: number;
   /** The time for the first attempt of its next turn. */
@@ -71,13 +80,13 @@ export class Cleanup {
   add(
     key: RequestKey | GrantKey,
     retryMs: number,
-    keepUntil = -Infinity,
+    minimum = NO_MINIMUM,
     onGiveUp?: () => void,
   ): Promise<EndedHow | undefined> {
     return new Promise((resolve) => {
       const addedAt = nowMs();
       const giveUpAt = addedAt + Math.max(retryMs, this.transport.timeoutMs);
-      const job = { key, keepUntil, addedAt, giveUpAt, attemptMs: ATTEMPT_MS, hasWarned: false, onGiveUp, resolve };
+      const job = { key, minimum, addedAt, giveUpAt, attemptMs: ATTEMPT_MS, hasWarned: false, onGiveUp, resolve };
       this.#jobs.add(job);
       this.#ready.add(job);
       this.#dispatch();
@@ -130,7 +139,8 @@ export class Cleanup {
   }
 
   async #send(job: CleanupJob): Promise<EndedHow | undefined> {
-    const restMs = () => Math.ceil(job.keepUntil - nowMs());
+    const { keepUntil, isFinished: finished } = job.minimum;
+    const restMs = () => Math.ceil(keepUntil - nowMs());
     const keepsLock = restMs() > 0;
     const parameters: CallParameters<unknown> = {
       signal: this.#closed.signal,
@@ -159,7 +169,7 @@ export class Cleanup {
     }
     const { key } = job;
     const request = () => this.#unlessHeldBack(job, key);
-    const lastRenewal = () => ({ items: [{ ...request(), ttlMs: BigInt(Math.max(TTL_MS_MIN, restMs())) }] });
+    const lastRenewal = () => ({ items: [{ ...request(), ttlMs: BigInt(Math.max(TTL_MS_MIN, restMs())), finished }] });
     const outcome = keepsLock
       ? (await this.transport.call(Issuer.method.renew, lastRenewal, parameters)).outcomes[0]?.outcome
       : (await this.transport.call(Issuer.method.release, request, parameters)).outcome;

@@ -567,6 +567,7 @@ export class Client {
     };
     const end = async () => {
       if (hold.detachment && (await hold.detachment)) return undefined;
+      hold.finishWork();
       const loss = lossOf(held);
       const waitMs = Math.min(hold.timeoutMs, loss ? FAILED_WAIT_MS : Infinity);
       const lossAtRelease = await hold.releaseWithin(waitMs, signal);

@@ -78,9 +78,11 @@ export class EarlierGrants {
 
   #apply(events: v1.WatchEvent[]): void {
     for (const event of events) {
-      const how = ENDED_HOW[event.kind];
+      const isOwn = tokenOf(event) === this.own.key.token;
+      // An earlier holder may still work while its revocation is pending.
+      const how = isOwn && event.kind === WatchEventKind.REVOCATION_PENDING ? EndedHow.REVOKED : ENDED_HOW[event.kind];
       if (how === undefined) continue;
-      if (tokenOf(event) === this.own.key.token) this.own.end(endedAs(how));
+      if (isOwn) this.own.end(endedAs(how));
       this.#live.delete(tokenOf(event));
     }
   }

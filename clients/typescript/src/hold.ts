@@ -77,6 +77,7 @@ export class Hold {
   #keepUntil = -Infinity;
   #hadGrant = false;
   #hasFailed = false;
+  #isFinished = false;
   #cancelMaximum?: () => void;
   #released?: Promise<LeaseLostError | undefined>;
 
@@ -297,18 +298,23 @@ export class Hold {
     if (atMostMs) this.#startMaximum(atMostMs);
   }
 
+  /** Notes that the work has returned. The client also ends holds whose work still runs. */
+  finishWork(): void {
+    this.#isFinished = true;
+  }
+
   get hasStarted(): boolean {
     return this.#working.length > 0;
   }
 
   /** Whether a closing client has a reason to wait: the work runs, and still has a lock. */
   get isAwaited(): boolean {
-    return this.session.unreleased.has(this) && this.#working.some((grant) => grant.isRenewed());
+    return this.session.unreleased.has(this) && this.#working.some((grant) => grant.protectsWork());
   }
 
   /** Leaves the locks of running work to expire, unless it has reached its maximum hold. */
   abandon(): void {
-    const names = this.#working.filter((grant) => grant.isRenewed()).map(({ key }) => key.resource);
+    const names = this.#working.filter((grant) => grant.protectsWork()).map(({ key }) => key.resource);
     if (names.length > 0)
       warn(`the work of ${names.join(", ")} has outlasted the client; its lock is not released, and will expire`);
     for (const grant of this.#working) grant.end(CLOSED);
@@ -347,8 +353,10 @@ export class Hold {
     const { acquisition, grant } = lock;
     grant?.release();
     const keys = acquisition.remains();
+    // A revocation ends the minimum hold.
+    const minimum = grant?.isRevoked ? undefined : { keepUntil: this.#keepUntil, isFinished: this.#isFinished };
     const ends = await Promise.all(
-      keys.map((key) => this.session.cleanup.add(key, acquisition.lifeMs, this.#keepUntil, onGiveUp)),
+      keys.map((key) => this.session.cleanup.add(key, acquisition.lifeMs, minimum, onGiveUp)),
     );
     // The other keys are earlier requests, whose grants this hold may have superseded itself.
     const how = grant && ends[keys.indexOf(grant.key)];

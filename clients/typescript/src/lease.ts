@@ -73,6 +73,7 @@ export class Grant {
   #end?: Loss;
   /** Whether the renewals continue after the end, because a closing client waits for the work. */
   #isStopping = false;
+  #isRevoked = false;
   #controller?: AbortController;
   /** Set from the event "acquired" on. The queue lock of a semaphore has no events. */
   #reporting?: { events: EventQueue; since: Instant };
@@ -154,6 +155,16 @@ export class Grant {
     return this.isLive() || this.#isStopping;
   }
 
+  /** Like `isRenewed`, but a revoked lease also counts, until its deadline: the next holder may wait for its release. */
+  protectsWork(): boolean {
+    return this.isRenewed() || (this.#isRevoked && this.remainingMs() > 0 && !this.isPastMaximum);
+  }
+
+  /** Also true if the lease had ended for another reason before. */
+  get isRevoked(): boolean {
+    return this.#isRevoked;
+  }
+
   get isPastMaximum(): boolean {
     return this.#untilMaximumMs() <= 0;
   }
@@ -214,6 +225,7 @@ export class Grant {
   }
 
   end(loss: Loss): void {
+    this.#isRevoked ||= loss.reason === "revoked";
     if (this.#isStopping) {
       this.#isStopping = false;
       this.onEnd?.();

@@ -32,6 +32,7 @@ export class PrefixWatch {
     const request = () => ({
       what: { case: "prefix" as const, value: prefix },
       after: { clusterId: read?.clusterId, index: read?.appliedIndex },
+      pendingRevocations: true,
     });
     const onMessage = ({ events }: WatchResponse) => {
       this.#works = true;

@@ -49,12 +49,13 @@ test("work that outlasts the timeout expires, with one warning", BOUNDED, async 
   assert.ok((await next.hold("short", { waitMs: TTL_MS }, ({ token }) => token)) > short.token);
 });
 
-test("close waits for no hold around its caller, and for no lost lease", BOUNDED, async (t) => {
+test("close waits for no hold around its caller, and for no lease past its deadline", BOUNDED, async (t) => {
   const cluster = MemoryCluster.isolated();
   const client = cluster.client(PATIENT);
   collectWarnings(t);
-  await client.acquire("lost");
+  await client.acquire("lost", { ttlMs: 5000 });
   cluster.revoke("lost");
+  steppable(t, Date)(5000);
   const inner = () => client.hold("inner", () => setImmediate().then(() => client.close()));
   await assert.rejects(client.hold("outer", inner), CLOSED);
   for (const resource of ["outer", "inner"]) assert.equal((await cluster.client().inspect(resource)).grant, undefined);

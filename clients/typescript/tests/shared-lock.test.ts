@@ -13,7 +13,7 @@ import { delayed, failure, fakeCluster, granted, noResponse, outcome, renewed } 
 import { resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { closeAtOnce, collectWarnings, invalid, steppable, until } from "./support.js";
 
-const { EXPIRED, GRANTED, RELEASED, REVOKED } = WatchEventKind;
+const { EXPIRED, GRANTED, RELEASED, REVOCATION_PENDING, REVOKED } = WatchEventKind;
 const WAIT = { waitMs: TTL_MS, ttlMs: TTL_MS };
 const EXCLUSIVE = "s/exclusive";
 /** `offset` is the distance from the caller's token. */
@@ -180,6 +180,25 @@ test("a revocation in the message that ends the wait is a loss", async (t) => {
     ],
   });
   await assert.rejects(hold, revoked);
+});
+
+test("a pending revocation of the caller's grant is a loss", async (t) => {
+  const { hold, watch, release } = await waitingExclusive(t, mustNotRun);
+  assert.ok(watch.request.pendingRevocations);
+  watch.send({
+    events: [
+      { kind: RELEASED, ...slot(0, -1n) },
+      { kind: REVOCATION_PENDING, ...grant(EXCLUSIVE, 0n) },
+    ],
+  });
+  await assert.rejects(hold, revoked);
+  await until(() => release.requests.length === 1);
+});
+
+test("a pending revocation of an earlier grant is not its end", async (t) => {
+  const { hold, watch } = await waitingExclusive(t, mustNotRun, { waitMs: 1000 });
+  watch.send({ events: [{ kind: REVOCATION_PENDING, ...slot(0, -1n) }] });
+  await assert.rejects(hold, busy("h-1"));
 });
 
 test("after its watch has failed, a caller polls, and renews before the work", async (t) => {

@@ -86,7 +86,9 @@ class Acquisition:
         """Ends the lease, and returns the job that withdraws or releases, if one is needed."""
         self.stop_renewing()
         if not self.job and self.budget.can_have_had_effect:
-            self.job = CleanupJob(self._request, self._token, self._limits)
+            # A revocation ends the minimum hold.
+            limits = Limits() if self._grant and self._grant.is_revoked else self._limits
+            self.job = CleanupJob(self._request, self._token, limits)
             self._services.cleanup.add(self.job)
         return self.job
 
@@ -167,7 +169,8 @@ class Acquisition:
             )
             outcome: pb.RenewOutcome = response.outcomes[0]
             if not outcome.HasField("renewed"):
-                self._token, self.budget.can_have_had_effect = 0, False
+                if outcome.ended.how != pb.ENDED_HOW_REVOKED:  # That may wait for its release.
+                    self._token, self.budget.can_have_had_effect = 0, False
                 self._on_failed_claim(outcome)
                 break
             claimed = Grant(grant.fence, self._holder, sent, outcome.renewed.lease_ms)

@@ -63,6 +63,7 @@ class CleanupJob:
         if self.limits.at_least and (rest := self.limits.until_minimum(_clock.now())) > 0:
             item = pb.RenewItem(resource=acquire.resource, holder=acquire.holder, token=self.token)
             item.ttl_ms = max(math.ceil(rest * 1000), _TTL_MS_MIN)
+            item.finished = self.limits.has_finished
             return pb.RenewRequest(items=[item])
         return pb.ReleaseRequest(resource=acquire.resource, holder=acquire.holder, token=self.token)
 

@@ -7,7 +7,7 @@ from contextlib import closing, contextmanager
 from ._holders import ENDS
 from ._jitter import uniform
 from ._lease import Grant
-from ._loss import REPLACED
+from ._loss import REPLACED, REVOKED
 from ._operation import Services
 from ._prefix import Listing, PrefixWatch
 from ._promise import Promise
@@ -72,8 +72,12 @@ class EarlierGrants:
             self._own.end(REPLACED)
             return
         for event in response.events:
-            if event.kind in ENDS:
-                if event.token.value == self._own.fence.token:
+            is_own = event.token.value == self._own.fence.token
+            # An earlier holder may still work while its revocation is pending.
+            if event.kind == pb.WATCH_EVENT_KIND_REVOCATION_PENDING and is_own:
+                self._own.end(REVOKED)
+            elif event.kind in ENDS:
+                if is_own:
                     self._own.end(end_reason(pb.Ended(how=ENDS[event.kind])))
                 self.held.pop(event.token.value, None)
         if not self.held:

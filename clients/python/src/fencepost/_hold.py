@@ -239,6 +239,7 @@ class BaseHold(ABC, Generic[T]):
     ) -> tuple[LeaseLostError | None, Promise[None]]:
         assert self._acquisition
         try:
+            self._acquisition.terms.limits.has_finished = True
             if _is_failure(error):
                 self._acquisition.terms.limits.has_failed = True
             losses = [grant.unwanted_loss() for grant in self._grants]

@@ -140,7 +140,7 @@ class Holding(Operation[list[Grant]]):
 
     def _has_running_work(self) -> bool:
         has_started = self.terms.has_block and self.result.is_done() and self._error is None
-        return has_started and any(grant.is_renewable() for grant in self._grants)
+        return has_started and any(grant.protects_work() for grant in self._grants)
 
     def clean_up(self, services: Services) -> list[CleanupJob]:
         if isinstance(self._error, NotAcquiredError):

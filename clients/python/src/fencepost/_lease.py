@@ -19,6 +19,7 @@ from ._loss import (
     DETACHED,
     FORKED,
     RELEASED,
+    REVOKED,
     UNPICKLED,
     Loss,
     RenewalFailure,
@@ -49,6 +50,7 @@ class Grant:
         self.stalls: Stalls | None = None  # set while it is renewed
         # Tells the renewer that a notice may be due sooner than it has planned.
         self.wake_timer: Callable[[], None] | None = None
+        self.is_revoked = False  # also if it had ended for another reason before
         self._events: LeaseEvents | None = None
         self._pid = os.getpid()
         self._end_reason: Promise[Loss] = Promise()
@@ -93,6 +95,10 @@ class Grant:
         if not self.loss():
             return True
         return not self._is_over and self.remaining(_clock.now()) > 0
+
+    def protects_work(self) -> bool:
+        """Like `is_renewable`, but a revoked lease also counts, until its deadline."""
+        return self.is_renewable() or (self.is_revoked and self.remaining(_clock.now()) > 0)
 
     def unwanted_loss(self) -> LeaseLostError | None:
         """Like `loss`, but a lease that its holder has ended is not lost."""
@@ -149,6 +155,8 @@ class Grant:
 
     def end(self, reason: Loss = RELEASED) -> None:
         """Ends the lease. The first reason is final."""
+        if reason is REVOKED:
+            self.is_revoked = True
         self._is_over = True
         self._announce(reason)
 

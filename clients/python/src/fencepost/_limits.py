@@ -27,6 +27,8 @@ class Limits:
     keep_after_failure: bool = False
     # Whether the work has raised an error, or its holder has called `mark_failed`.
     has_failed: bool = False
+    # Whether the holder has ended the hold. Otherwise, its work may still run.
+    has_finished: bool = False
     # When the work started. None before, and if the caller never got its locks.
     started: _clock.Instant | None = None
     # When the holder has last moved the maximum, and by how much. This replaces `at_most`.

@@ -52,7 +52,7 @@ class PrefixWatch:
         self._receive = receive
         self._change: Promise[None] = Promise()
         after = pb.Cursor(cluster_id=read.cluster_id, index=read.applied_index)
-        request = pb.WatchRequest(prefix=prefix, after=after)
+        request = pb.WatchRequest(prefix=prefix, after=after, pending_revocations=True)
         self._task: asyncio.Task[None] | None = None
         if len(services.prefix_watches) < _WATCHES_MAX:
             self._task = asyncio.create_task(self._run(services.calls, request))

@@ -3,8 +3,9 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::LazyLock, time::Duration};
 
 use fencepost_proto::v1::{
-    AcquireRequest, Grant, InspectResponse, ListRequest, ReleaseRequest, RevokeRequest,
-    acquire_response::Outcome, issuer_client::IssuerClient,
+    AcquireRequest, BeginRevocationRequest, Grant, InspectResponse, ListRequest, ReleaseRequest,
+    RevokeRequest, acquire_response::Outcome, begin_revocation_response,
+    cluster_client::ClusterClient, issuer_client::IssuerClient,
 };
 use fencepost_testing::{
     history::{
@@ -149,6 +150,23 @@ impl Fixture {
             matches!(response.ok()?.outcome?, Outcome::Granted(_)).then_some(())
         })
         .await;
+    }
+
+    /// Revokes a grant, and lets its holder stop first. Returns whether the revocation is pending.
+    pub(super) async fn begin_revocation(&self, resource: &str) -> bool {
+        let request = BeginRevocationRequest {
+            token: self.wait_for_token(resource).await,
+            resource: resource.into(),
+            reason: String::new(),
+        };
+        let begin = async |node: &NodeClient| {
+            let address = format!("http://{}", node.address);
+            let mut cluster = ClusterClient::connect(address).await.ok()?;
+            let response = cluster.begin_revocation(request.clone()).await.ok()?;
+            response.into_inner().outcome
+        };
+        let outcome = self.call("a revocation", begin).await;
+        matches!(outcome, begin_revocation_response::Outcome::Pending(_))
     }
 
     /// The events of a resource in the audit logs.

@@ -88,10 +88,14 @@ impl Language {
     }
 
     /// Rust has no `close`: a program drops its locks.
+    pub(super) fn can_close(self) -> bool {
+        self.name != RUST.name
+    }
+
     pub(super) fn reason_after_closing(self) -> &'static str {
-        match self.name == RUST.name {
-            true => "released",
-            false => "closed",
+        match self.can_close() {
+            true => "closed",
+            false => "released",
         }
     }
 

@@ -74,6 +74,7 @@ async fn expire(fixture: &Fixture, resource: &str) {
         holder: grant.holder,
         token: grant.token.unwrap().value,
         ttl_ms: 100,
+        finished: false,
     };
     fixture
         .call("a renewal", async |node| {

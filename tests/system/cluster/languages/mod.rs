@@ -46,6 +46,7 @@ mod owners;
 mod pinned;
 mod programs;
 mod recall;
+mod revocation;
 mod rotation;
 mod routing;
 mod rust_driver;
@@ -90,7 +91,7 @@ macro_rules! long_cases {
             endpoints::one_endpoint, endpoints::two_clusters, pinned::pinned_client_recovers, routing::routing,
             slow_node::slow_node, recall::recalled_waiter,
             failover::failed_nodes, failover::many_leases_on_five_nodes,
-            loss::lost_locks, time_to_stop::time_to_stop,
+            loss::lost_locks, revocation::pending_revocations, time_to_stop::time_to_stop,
             network::bad_network, outage::all_nodes_down, security::tls_and_access,
             several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores,
             several_calls::calls_for_several, slot_calls::calls_for_slots,
@@ -164,7 +165,7 @@ mod python_async {
         shared::shared_locks, shared::calls_for_shared_locks, memory::shared_locks_in_memory,
         outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access,
         pinned::pinned_client_recovers, busy_or_outage::an_outage_is_not_a_busy_lock,
-        closing::closing_with_running_work
+        closing::closing_with_running_work, revocation::pending_revocations
     }
 }
 

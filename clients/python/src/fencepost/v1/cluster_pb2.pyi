@@ -27,7 +27,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("header", "role", "term", "last_log_index", "committed_index", "applied_index", "snapshot_index", "purged_index", "live_leases", "floor", "last_token", "state_hash", "members", "version", "uptime_ms", "in_touch", "waiters", "waiters_max", "waiting_calls", "live_leases_max", "watchers", "watchers_max", "history_oldest_index", "history_bytes", "connections", "connections_max", "calls", "calls_max", "leases_bytes", "leases_bytes_max", "tls_expires_at", "access_file_hash", "avoids_leading", "is_promoted_automatically", "warnings", "faults", "why_no_grants", "backlog")
+    __slots__ = ("header", "role", "term", "last_log_index", "committed_index", "applied_index", "snapshot_index", "purged_index", "live_leases", "floor", "last_token", "state_hash", "members", "version", "uptime_ms", "in_touch", "waiters", "waiters_max", "waiting_calls", "live_leases_max", "watchers", "watchers_max", "history_oldest_index", "history_bytes", "connections", "connections_max", "calls", "calls_max", "leases_bytes", "leases_bytes_max", "tls_expires_at", "access_file_hash", "avoids_leading", "is_promoted_automatically", "warnings", "faults", "why_no_grants", "backlog", "level", "level_max")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -66,6 +66,8 @@ class StatusResponse(_message.Message):
     FAULTS_FIELD_NUMBER: _ClassVar[int]
     WHY_NO_GRANTS_FIELD_NUMBER: _ClassVar[int]
     BACKLOG_FIELD_NUMBER: _ClassVar[int]
+    LEVEL_FIELD_NUMBER: _ClassVar[int]
+    LEVEL_MAX_FIELD_NUMBER: _ClassVar[int]
     header: _issuer_pb2.ResponseHeader
     role: Role
     term: int
@@ -104,7 +106,9 @@ class StatusResponse(_message.Message):
     faults: _containers.RepeatedScalarFieldContainer[str]
     why_no_grants: str
     backlog: int
-    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., last_log_index: _Optional[int] = ..., committed_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., live_leases: _Optional[int] = ..., floor: _Optional[int] = ..., last_token: _Optional[int] = ..., state_hash: _Optional[str] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., in_touch: bool = ..., waiters: _Optional[int] = ..., waiters_max: _Optional[int] = ..., waiting_calls: _Optional[int] = ..., live_leases_max: _Optional[int] = ..., watchers: _Optional[int] = ..., watchers_max: _Optional[int] = ..., history_oldest_index: _Optional[int] = ..., history_bytes: _Optional[int] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., calls: _Optional[int] = ..., calls_max: _Optional[int] = ..., leases_bytes: _Optional[int] = ..., leases_bytes_max: _Optional[int] = ..., tls_expires_at: _Optional[int] = ..., access_file_hash: _Optional[int] = ..., avoids_leading: bool = ..., is_promoted_automatically: bool = ..., warnings: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., why_no_grants: _Optional[str] = ..., backlog: _Optional[int] = ...) -> None: ...
+    level: int
+    level_max: int
+    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., last_log_index: _Optional[int] = ..., committed_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., live_leases: _Optional[int] = ..., floor: _Optional[int] = ..., last_token: _Optional[int] = ..., state_hash: _Optional[str] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., in_touch: bool = ..., waiters: _Optional[int] = ..., waiters_max: _Optional[int] = ..., waiting_calls: _Optional[int] = ..., live_leases_max: _Optional[int] = ..., watchers: _Optional[int] = ..., watchers_max: _Optional[int] = ..., history_oldest_index: _Optional[int] = ..., history_bytes: _Optional[int] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., calls: _Optional[int] = ..., calls_max: _Optional[int] = ..., leases_bytes: _Optional[int] = ..., leases_bytes_max: _Optional[int] = ..., tls_expires_at: _Optional[int] = ..., access_file_hash: _Optional[int] = ..., avoids_leading: bool = ..., is_promoted_automatically: bool = ..., warnings: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., why_no_grants: _Optional[str] = ..., backlog: _Optional[int] = ..., level: _Optional[int] = ..., level_max: _Optional[int] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ("node_id", "instance_id", "peer_address", "client_address", "voter", "matched_index", "last_contact_ms")
@@ -167,8 +171,58 @@ class RevokeResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., revoked: _Optional[_Union[Revoked, _Mapping]] = ..., ended: _Optional[_Union[_issuer_pb2.Ended, _Mapping]] = ..., unknown: _Optional[_Union[_issuer_pb2.Unknown, _Mapping]] = ...) -> None: ...
 
 class Revoked(_message.Message):
+    __slots__ = ("already",)
+    ALREADY_FIELD_NUMBER: _ClassVar[int]
+    already: bool
+    def __init__(self, already: bool = ...) -> None: ...
+
+class BeginRevocationRequest(_message.Message):
+    __slots__ = ("resource", "token", "reason")
+    RESOURCE_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    resource: str
+    token: int
+    reason: str
+    def __init__(self, resource: _Optional[str] = ..., token: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class BeginRevocationResponse(_message.Message):
+    __slots__ = ("header", "pending", "revoked", "ended", "unknown")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    REVOKED_FIELD_NUMBER: _ClassVar[int]
+    ENDED_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_FIELD_NUMBER: _ClassVar[int]
+    header: _issuer_pb2.ResponseHeader
+    pending: RevocationPending
+    revoked: Revoked
+    ended: _issuer_pb2.Ended
+    unknown: _issuer_pb2.Unknown
+    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., pending: _Optional[_Union[RevocationPending, _Mapping]] = ..., revoked: _Optional[_Union[Revoked, _Mapping]] = ..., ended: _Optional[_Union[_issuer_pb2.Ended, _Mapping]] = ..., unknown: _Optional[_Union[_issuer_pb2.Unknown, _Mapping]] = ...) -> None: ...
+
+class RevocationPending(_message.Message):
+    __slots__ = ("holder", "remaining_ms", "already")
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_MS_FIELD_NUMBER: _ClassVar[int]
+    ALREADY_FIELD_NUMBER: _ClassVar[int]
+    holder: str
+    remaining_ms: int
+    already: bool
+    def __init__(self, holder: _Optional[str] = ..., remaining_ms: _Optional[int] = ..., already: bool = ...) -> None: ...
+
+class FinalizeRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class FinalizeResponse(_message.Message):
+    __slots__ = ("header", "level", "already")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    LEVEL_FIELD_NUMBER: _ClassVar[int]
+    ALREADY_FIELD_NUMBER: _ClassVar[int]
+    header: _issuer_pb2.ResponseHeader
+    level: int
+    already: bool
+    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., level: _Optional[int] = ..., already: bool = ...) -> None: ...
 
 class RaiseFloorRequest(_message.Message):
     __slots__ = ("above", "beyond_clock")

@@ -29,6 +29,16 @@ class ClusterStub(object):
                 request_serializer=fencepost_dot_v1_dot_cluster__pb2.RevokeRequest.SerializeToString,
                 response_deserializer=fencepost_dot_v1_dot_cluster__pb2.RevokeResponse.FromString,
                 )
+        self.BeginRevocation = channel.unary_unary(
+                '/fencepost.v1.Cluster/BeginRevocation',
+                request_serializer=fencepost_dot_v1_dot_cluster__pb2.BeginRevocationRequest.SerializeToString,
+                response_deserializer=fencepost_dot_v1_dot_cluster__pb2.BeginRevocationResponse.FromString,
+                )
+        self.Finalize = channel.unary_unary(
+                '/fencepost.v1.Cluster/Finalize',
+                request_serializer=fencepost_dot_v1_dot_cluster__pb2.FinalizeRequest.SerializeToString,
+                response_deserializer=fencepost_dot_v1_dot_cluster__pb2.FinalizeResponse.FromString,
+                )
         self.RaiseFloor = channel.unary_unary(
                 '/fencepost.v1.Cluster/RaiseFloor',
                 request_serializer=fencepost_dot_v1_dot_cluster__pb2.RaiseFloorRequest.SerializeToString,
@@ -74,7 +84,25 @@ class ClusterServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Revoke(self, request, context):
-        """Ends a grant. The request names the token, so a repeated or late call never affects a newer grant.
+        """Ends a grant at once, although its holder may still work. The request names the token, so a repeated or late call
+        never affects a newer grant.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def BeginRevocation(self, request, context):
+        """Revokes a grant, and lets its holder stop first. From now on, the grant cannot be renewed, resumed or superseded. It
+        ends as REVOKED when its holder releases it, or with its lease. It ends at once if only a minimum hold remains.
+        REFUSED until the cluster is finalized.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Finalize(self, request, context):
+        """Enables the log commands of the leader's version. REFUSED unless all members answer, and support them. After a
+        success or an unknown outcome, no node can be downgraded. It may be repeated.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -134,6 +162,16 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.Revoke,
                     request_deserializer=fencepost_dot_v1_dot_cluster__pb2.RevokeRequest.FromString,
                     response_serializer=fencepost_dot_v1_dot_cluster__pb2.RevokeResponse.SerializeToString,
+            ),
+            'BeginRevocation': grpc.unary_unary_rpc_method_handler(
+                    servicer.BeginRevocation,
+                    request_deserializer=fencepost_dot_v1_dot_cluster__pb2.BeginRevocationRequest.FromString,
+                    response_serializer=fencepost_dot_v1_dot_cluster__pb2.BeginRevocationResponse.SerializeToString,
+            ),
+            'Finalize': grpc.unary_unary_rpc_method_handler(
+                    servicer.Finalize,
+                    request_deserializer=fencepost_dot_v1_dot_cluster__pb2.FinalizeRequest.FromString,
+                    response_serializer=fencepost_dot_v1_dot_cluster__pb2.FinalizeResponse.SerializeToString,
             ),
             'RaiseFloor': grpc.unary_unary_rpc_method_handler(
                     servicer.RaiseFloor,
@@ -218,6 +256,40 @@ class Cluster(object):
         return grpc.experimental.unary_unary(request, target, '/fencepost.v1.Cluster/Revoke',
             fencepost_dot_v1_dot_cluster__pb2.RevokeRequest.SerializeToString,
             fencepost_dot_v1_dot_cluster__pb2.RevokeResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def BeginRevocation(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/fencepost.v1.Cluster/BeginRevocation',
+            fencepost_dot_v1_dot_cluster__pb2.BeginRevocationRequest.SerializeToString,
+            fencepost_dot_v1_dot_cluster__pb2.BeginRevocationResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Finalize(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/fencepost.v1.Cluster/Finalize',
+            fencepost_dot_v1_dot_cluster__pb2.FinalizeRequest.SerializeToString,
+            fencepost_dot_v1_dot_cluster__pb2.FinalizeResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

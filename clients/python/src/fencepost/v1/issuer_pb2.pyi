@@ -36,6 +36,7 @@ class WatchEventKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     WATCH_EVENT_KIND_WAITED_OUT: _ClassVar[WatchEventKind]
     WATCH_EVENT_KIND_PLACE_SUPERSEDED: _ClassVar[WatchEventKind]
     WATCH_EVENT_KIND_DETACHED: _ClassVar[WatchEventKind]
+    WATCH_EVENT_KIND_REVOCATION_PENDING: _ClassVar[WatchEventKind]
 LEFT_HOW_UNSPECIFIED: LeftHow
 LEFT_HOW_WITHDRAWN: LeftHow
 LEFT_HOW_WAITED_OUT: LeftHow
@@ -58,6 +59,7 @@ WATCH_EVENT_KIND_WITHDRAWN: WatchEventKind
 WATCH_EVENT_KIND_WAITED_OUT: WatchEventKind
 WATCH_EVENT_KIND_PLACE_SUPERSEDED: WatchEventKind
 WATCH_EVENT_KIND_DETACHED: WatchEventKind
+WATCH_EVENT_KIND_REVOCATION_PENDING: WatchEventKind
 
 class ResponseHeader(_message.Message):
     __slots__ = ("cluster_id", "issuer", "applied_index", "leader", "node_id", "why_no_part", "congested")
@@ -228,16 +230,18 @@ class RenewRequest(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[RenewItem, _Mapping]]] = ...) -> None: ...
 
 class RenewItem(_message.Message):
-    __slots__ = ("resource", "holder", "token", "ttl_ms")
+    __slots__ = ("resource", "holder", "token", "ttl_ms", "finished")
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_FIELD_NUMBER: _ClassVar[int]
     resource: str
     holder: str
     token: int
     ttl_ms: int
-    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[int] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+    finished: bool
+    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., finished: bool = ...) -> None: ...
 
 class RenewResponse(_message.Message):
     __slots__ = ("header", "outcomes")
@@ -348,7 +352,7 @@ class InspectResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., grant: _Optional[_Union[Grant, _Mapping]] = ..., queue: _Optional[int] = ..., position: _Optional[int] = ...) -> None: ...
 
 class Grant(_message.Message):
-    __slots__ = ("resource", "holder", "token", "ttl_ms", "remaining_ms", "renewals", "granted_at_unix_ms", "expires_at_unix_ms")
+    __slots__ = ("resource", "holder", "token", "ttl_ms", "remaining_ms", "renewals", "granted_at_unix_ms", "expires_at_unix_ms", "revocation", "finished")
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -357,6 +361,8 @@ class Grant(_message.Message):
     RENEWALS_FIELD_NUMBER: _ClassVar[int]
     GRANTED_AT_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    REVOCATION_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_FIELD_NUMBER: _ClassVar[int]
     resource: str
     holder: str
     token: Token
@@ -365,7 +371,17 @@ class Grant(_message.Message):
     renewals: int
     granted_at_unix_ms: int
     expires_at_unix_ms: int
-    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., renewals: _Optional[int] = ..., granted_at_unix_ms: _Optional[int] = ..., expires_at_unix_ms: _Optional[int] = ...) -> None: ...
+    revocation: Revocation
+    finished: bool
+    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., renewals: _Optional[int] = ..., granted_at_unix_ms: _Optional[int] = ..., expires_at_unix_ms: _Optional[int] = ..., revocation: _Optional[_Union[Revocation, _Mapping]] = ..., finished: bool = ...) -> None: ...
+
+class Revocation(_message.Message):
+    __slots__ = ("reason", "operator")
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    reason: str
+    operator: str
+    def __init__(self, reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
 
 class ListRequest(_message.Message):
     __slots__ = ("prefix", "page_size", "page_token", "after_token")
@@ -448,18 +464,20 @@ class Cursor(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., index: _Optional[int] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
-    __slots__ = ("resource", "prefix", "after", "renewals", "progress_ms")
+    __slots__ = ("resource", "prefix", "after", "renewals", "progress_ms", "pending_revocations")
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     RENEWALS_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_MS_FIELD_NUMBER: _ClassVar[int]
+    PENDING_REVOCATIONS_FIELD_NUMBER: _ClassVar[int]
     resource: str
     prefix: str
     after: Cursor
     renewals: bool
     progress_ms: int
-    def __init__(self, resource: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[_Union[Cursor, _Mapping]] = ..., renewals: bool = ..., progress_ms: _Optional[int] = ...) -> None: ...
+    pending_revocations: bool
+    def __init__(self, resource: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[_Union[Cursor, _Mapping]] = ..., renewals: bool = ..., progress_ms: _Optional[int] = ..., pending_revocations: bool = ...) -> None: ...
 
 class WatchResponse(_message.Message):
     __slots__ = ("header", "cursor", "events")
@@ -472,7 +490,7 @@ class WatchResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., cursor: _Optional[_Union[Cursor, _Mapping]] = ..., events: _Optional[_Iterable[_Union[WatchEvent, _Mapping]]] = ...) -> None: ...
 
 class WatchEvent(_message.Message):
-    __slots__ = ("kind", "resource", "holder", "token", "lease_ms", "after_wait", "position", "reason", "at_unix_ms")
+    __slots__ = ("kind", "resource", "holder", "token", "lease_ms", "after_wait", "position", "reason", "at_unix_ms", "operator")
     KIND_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
@@ -482,6 +500,7 @@ class WatchEvent(_message.Message):
     POSITION_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     AT_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    OPERATOR_FIELD_NUMBER: _ClassVar[int]
     kind: WatchEventKind
     resource: str
     holder: str
@@ -491,4 +510,5 @@ class WatchEvent(_message.Message):
     position: int
     reason: str
     at_unix_ms: int
-    def __init__(self, kind: _Optional[_Union[WatchEventKind, str]] = ..., resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., lease_ms: _Optional[int] = ..., after_wait: bool = ..., position: _Optional[int] = ..., reason: _Optional[str] = ..., at_unix_ms: _Optional[int] = ...) -> None: ...
+    operator: str
+    def __init__(self, kind: _Optional[_Union[WatchEventKind, str]] = ..., resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., lease_ms: _Optional[int] = ..., after_wait: bool = ..., position: _Optional[int] = ..., reason: _Optional[str] = ..., at_unix_ms: _Optional[int] = ..., operator: _Optional[str] = ...) -> None: ...

@@ -67,7 +67,8 @@ class IssuerServicer(object):
         """Acquires a resource. It is granted if it is free, or if the same holder has it; the holder's earlier
         grant is then superseded and the new token is higher. Otherwise a request without a wait is answered with
         `held` and changes nothing. A request with a wait joins the resource's queue, first come, first served;
-        the response comes when it is granted or its wait ends.
+        the response comes when it is granted or its wait ends. A grant with a pending revocation counts as that of
+        another holder.
 
         A waiter keeps its position only while a call for it is open at some node. After a lost connection,
         immediately send the same request id to any node, with a higher attempt and the same wait. The position
@@ -96,13 +97,17 @@ class IssuerServicer(object):
         change. One request may renew many grants. Each has its own outcome, and an ended one does not fail the
         others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
         caller, the others are renewed, and then the call fails with INVALID_FIELD.
+
+        After `ended` with REVOKED, the grant may keep its resource until its lease ends. Stop the work, and then send
+        Release, so that the next holder can begin.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Release(self, request, context):
-        """Releases a grant. It may be repeated: the outcome is `released` again.
+        """Releases a grant. It may be repeated: the outcome is `released` again. It also ends a grant with a pending
+        revocation; the outcome is then `ended` with REVOKED.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -77,6 +77,33 @@ pub(super) async fn a_revocation_ends_the_wait(fixture: &Fixture<impl Backend>, 
     .await;
 }
 
+/// No renewal is due, so only the watch shows it. The caller releases its grant, which nothing else would end.
+pub(super) async fn a_pending_revocation_ends_the_wait(fixture: &Fixture, side: Side) {
+    meets_deadline("a pending revocation during the wait", async || {
+        let caller = Caller::blocked(fixture, side).await;
+        caller.request_with_minimum(LONG);
+        let grant = caller.wait_for_grant().await;
+        caller.assert_waits().await;
+        fixture.begin_revocation(&grant.resource).await;
+        fixture.vacate(&caller.blocker()).await;
+        let error = caller.expect_soon("error").await?;
+        assert_eq!(error["kind"], "lost", "{error}");
+        caller.wait_until_side_is_free().await;
+        Ok(())
+    })
+    .await;
+}
+
+pub(super) async fn a_revoked_holder_is_awaited(fixture: &Fixture, side: Side) {
+    let caller = Caller::blocked(fixture, side).await;
+    caller.request(LONG);
+    caller.wait_for_grant().await;
+    caller.assert_waits().await;
+    assert!(fixture.begin_revocation(&caller.blocker()).await);
+    caller.hand_over().await;
+    fixture.driver.release_held(&caller.id).await;
+}
+
 /// While the driver is paused, its grants expire, and the other side gets a holder with a higher token.
 pub(super) async fn paused_callers_start_again(fixture @ Fixture { driver, .. }: &Fixture) {
     let callers = SIDES.map(|side| Caller::new(fixture, side));

@@ -56,6 +56,11 @@ pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>) {
     on_both_sides(|side| a_holder_cannot_detach(fixture, side)).await;
 }
 
+pub(super) async fn pending_revocations(fixture: &Fixture) {
+    on_both_sides(|side| ending::a_pending_revocation_ends_the_wait(fixture, side)).await;
+    on_both_sides(|side| ending::a_revoked_holder_is_awaited(fixture, side)).await;
+}
+
 pub(super) async fn calls_for_shared_locks(language: Language) {
     let language = language.with_timeout(LONG).with_argument("--events");
     let (fixture, proxy) = &Fixture::with_single_calls(language).await;

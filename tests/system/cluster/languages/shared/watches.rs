@@ -64,6 +64,7 @@ async fn shorten(fixture: &Fixture, grant: &Grant) {
         holder: grant.holder.clone(),
         token: token_of(grant),
         ttl_ms: 100,
+        finished: false,
     };
     let renew = async |node: &NodeClient| node.renew(item.clone()).await.ok();
     fixture.call("a short renewal", renew).await;

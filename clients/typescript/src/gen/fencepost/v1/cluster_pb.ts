@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file fencepost/v1/cluster.proto.
  */
 export const file_fencepost_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChpmZW5jZXBvc3QvdjEvY2x1c3Rlci5wcm90bxIMZmVuY2Vwb3N0LnYxIg8KDVN0YXR1c1JlcXVlc3Qi5AcKDlN0YXR1c1Jlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIgCgRyb2xlGAIgASgOMhIuZmVuY2Vwb3N0LnYxLlJvbGUSDAoEdGVybRgDIAEoBBIWCg5sYXN0X2xvZ19pbmRleBgEIAEoBBIXCg9jb21taXR0ZWRfaW5kZXgYBSABKAQSFQoNYXBwbGllZF9pbmRleBgGIAEoBBIWCg5zbmFwc2hvdF9pbmRleBgHIAEoBBIUCgxwdXJnZWRfaW5kZXgYCCABKAQSEwoLbGl2ZV9sZWFzZXMYCSABKAQSDQoFZmxvb3IYCiABKAQSEgoKbGFzdF90b2tlbhgLIAEoBBISCgpzdGF0ZV9oYXNoGAwgASgJEiUKB21lbWJlcnMYDSADKAsyFC5mZW5jZXBvc3QudjEuTWVtYmVyEg8KB3ZlcnNpb24YDiABKAkSEQoJdXB0aW1lX21zGA8gASgEEhAKCGluX3RvdWNoGBAgASgIEg8KB3dhaXRlcnMYESABKAQSEwoLd2FpdGVyc19tYXgYEiABKAQSFQoNd2FpdGluZ19jYWxscxgTIAEoBBIXCg9saXZlX2xlYXNlc19tYXgYFCABKAQSEAoId2F0Y2hlcnMYFSABKAQSFAoMd2F0Y2hlcnNfbWF4GBYgASgEEhwKFGhpc3Rvcnlfb2xkZXN0X2luZGV4GBcgASgEEhUKDWhpc3RvcnlfYnl0ZXMYGCABKAQSEwoLY29ubmVjdGlvbnMYGSABKAQSFwoPY29ubmVjdGlvbnNfbWF4GBogASgEEg0KBWNhbGxzGBsgASgEEhEKCWNhbGxzX21heBgcIAEoBBIUCgxsZWFzZXNfYnl0ZXMYHSABKAQSGAoQbGVhc2VzX2J5dGVzX21heBgeIAEoBBIbCg50bHNfZXhwaXJlc19hdBgfIAEoBEgAiAEBEh0KEGFjY2Vzc19maWxlX2hhc2gYICABKARIAYgBARIbCg5hdm9pZHNfbGVhZGluZxghIAEoCEgCiAEBEiYKGWlzX3Byb21vdGVkX2F1dG9tYXRpY2FsbHkYIiABKAhIA4gBARIQCgh3YXJuaW5ncxgjIAMoCRIOCgZmYXVsdHMYJCADKAkSFQoNd2h5X25vX2dyYW50cxglIAEoCRIPCgdiYWNrbG9nGCYgASgEQhEKD190bHNfZXhwaXJlc19hdEITChFfYWNjZXNzX2ZpbGVfaGFzaEIRCg9fYXZvaWRzX2xlYWRpbmdCHAoaX2lzX3Byb21vdGVkX2F1dG9tYXRpY2FsbHkiywEKBk1lbWJlchIPCgdub2RlX2lkGAEgASgEEhMKC2luc3RhbmNlX2lkGAIgASgJEhQKDHBlZXJfYWRkcmVzcxgDIAEoCRIWCg5jbGllbnRfYWRkcmVzcxgEIAEoCRINCgV2b3RlchgFIAEoCBIaCg1tYXRjaGVkX2luZGV4GAYgASgESACIAQESHAoPbGFzdF9jb250YWN0X21zGAcgASgESAGIAQFCEAoOX21hdGNoZWRfaW5kZXhCEgoQX2xhc3RfY29udGFjdF9tcyIPCg1XaG9BbUlSZXF1ZXN0IooBCg5XaG9BbUlSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISDgoGY2FsbGVyGAIgASgJEgwKBHJlYWQYAyADKAkSDAoEaG9sZBgEIAMoCRINCgVhZG1pdBgFIAMoCRIPCgdvcGVyYXRlGAYgASgIIkAKDVJldm9rZVJlcXVlc3QSEAoIcmVzb3VyY2UYASABKAkSDQoFdG9rZW4YAiABKAQSDgoGcmVhc29uGAMgASgJIsMBCg5SZXZva2VSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISKAoHcmV2b2tlZBgCIAEoCzIVLmZlbmNlcG9zdC52MS5SZXZva2VkSAASJAoFZW5kZWQYAyABKAsyEy5mZW5jZXBvc3QudjEuRW5kZWRIABIoCgd1bmtub3duGAQgASgLMhUuZmVuY2Vwb3N0LnYxLlVua25vd25IAEIJCgdvdXRjb21lIgkKB1Jldm9rZWQiOAoRUmFpc2VGbG9vclJlcXVlc3QSDQoFYWJvdmUYASABKAQSFAoMYmV5b25kX2Nsb2NrGAIgASgIIlEKElJhaXNlRmxvb3JSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISDQoFZmxvb3IYAiABKAQiNwoOQWRkTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBIUCgxwZWVyX2FkZHJlc3MYAiABKAkiZQoPQWRkTm9kZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIkCgZtZW1iZXIYAiABKAsyFC5mZW5jZXBvc3QudjEuTWVtYmVyIiEKDlByb21vdGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQiPwoPUHJvbW90ZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlciIkChFSZW1vdmVOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEIkIKElJlbW92ZU5vZGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXIiKAoVVHJhbnNmZXJMZWFkZXJSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQibAoWVHJhbnNmZXJMZWFkZXJSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISJAoGbGVhZGVyGAIgASgLMhQuZmVuY2Vwb3N0LnYxLkxlYWRlciIUChJGb3JtQ2x1c3RlclJlcXVlc3QiQwoTRm9ybUNsdXN0ZXJSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXIiVAoRVXBkYXRlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBIUCgxwZWVyX2FkZHJlc3MYAiABKAkSGAoQb2xkX3Byb2Nlc3NfZ29uZRgDIAEoCCJCChJVcGRhdGVOb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyIiUKElJlcGxhY2VOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEInwKE1JlcGxhY2VOb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEhUKC25ld19ub2RlX2lkGAIgASgESAASFQoLd2FpdGluZ19mb3IYAyABKAlIAEIJCgdvdXRjb21lKngKBFJvbGUSFAoQUk9MRV9VTlNQRUNJRklFRBAAEg8KC1JPTEVfTEVBREVSEAESEQoNUk9MRV9GT0xMT1dFUhACEhIKDlJPTEVfQ0FORElEQVRFEAMSEAoMUk9MRV9MRUFSTkVSEAQSEAoMUk9MRV9GT1JNSU5HEAUy5wQKB0NsdXN0ZXISQwoGU3RhdHVzEhsuZmVuY2Vwb3N0LnYxLlN0YXR1c1JlcXVlc3QaHC5mZW5jZXBvc3QudjEuU3RhdHVzUmVzcG9uc2USQwoGV2hvQW1JEhsuZmVuY2Vwb3N0LnYxLldob0FtSVJlcXVlc3QaHC5mZW5jZXBvc3QudjEuV2hvQW1JUmVzcG9uc2USQwoGUmV2b2tlEhsuZmVuY2Vwb3N0LnYxLlJldm9rZVJlcXVlc3QaHC5mZW5jZXBvc3QudjEuUmV2b2tlUmVzcG9uc2USTwoKUmFpc2VGbG9vchIfLmZlbmNlcG9zdC52MS5SYWlzZUZsb29yUmVxdWVzdBogLmZlbmNlcG9zdC52MS5SYWlzZUZsb29yUmVzcG9uc2USRgoHQWRkTm9kZRIcLmZlbmNlcG9zdC52MS5BZGROb2RlUmVxdWVzdBodLmZlbmNlcG9zdC52MS5BZGROb2RlUmVzcG9uc2USRgoHUHJvbW90ZRIcLmZlbmNlcG9zdC52MS5Qcm9tb3RlUmVxdWVzdBodLmZlbmNlcG9zdC52MS5Qcm9tb3RlUmVzcG9uc2USTwoKUmVtb3ZlTm9kZRIfLmZlbmNlcG9zdC52MS5SZW1vdmVOb2RlUmVxdWVzdBogLmZlbmNlcG9zdC52MS5SZW1vdmVOb2RlUmVzcG9uc2USWwoOVHJhbnNmZXJMZWFkZXISIy5mZW5jZXBvc3QudjEuVHJhbnNmZXJMZWFkZXJSZXF1ZXN0GiQuZmVuY2Vwb3N0LnYxLlRyYW5zZmVyTGVhZGVyUmVzcG9uc2UyhQIKCk1lbWJlcnNoaXASUgoLRm9ybUNsdXN0ZXISIC5mZW5jZXBvc3QudjEuRm9ybUNsdXN0ZXJSZXF1ZXN0GiEuZmVuY2Vwb3N0LnYxLkZvcm1DbHVzdGVyUmVzcG9uc2USTwoKVXBkYXRlTm9kZRIfLmZlbmNlcG9zdC52MS5VcGRhdGVOb2RlUmVxdWVzdBogLmZlbmNlcG9zdC52MS5VcGRhdGVOb2RlUmVzcG9uc2USUgoLUmVwbGFjZU5vZGUSIC5mZW5jZXBvc3QudjEuUmVwbGFjZU5vZGVSZXF1ZXN0GiEuZmVuY2Vwb3N0LnYxLlJlcGxhY2VOb2RlUmVzcG9uc2VCGloYZmVuY2Vwb3N0L3YxO2ZlbmNlcG9zdHYxYgZwcm90bzM", [file_fencepost_v1_issuer]);
+  fileDesc("ChpmZW5jZXBvc3QvdjEvY2x1c3Rlci5wcm90bxIMZmVuY2Vwb3N0LnYxIg8KDVN0YXR1c1JlcXVlc3QihggKDlN0YXR1c1Jlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIgCgRyb2xlGAIgASgOMhIuZmVuY2Vwb3N0LnYxLlJvbGUSDAoEdGVybRgDIAEoBBIWCg5sYXN0X2xvZ19pbmRleBgEIAEoBBIXCg9jb21taXR0ZWRfaW5kZXgYBSABKAQSFQoNYXBwbGllZF9pbmRleBgGIAEoBBIWCg5zbmFwc2hvdF9pbmRleBgHIAEoBBIUCgxwdXJnZWRfaW5kZXgYCCABKAQSEwoLbGl2ZV9sZWFzZXMYCSABKAQSDQoFZmxvb3IYCiABKAQSEgoKbGFzdF90b2tlbhgLIAEoBBISCgpzdGF0ZV9oYXNoGAwgASgJEiUKB21lbWJlcnMYDSADKAsyFC5mZW5jZXBvc3QudjEuTWVtYmVyEg8KB3ZlcnNpb24YDiABKAkSEQoJdXB0aW1lX21zGA8gASgEEhAKCGluX3RvdWNoGBAgASgIEg8KB3dhaXRlcnMYESABKAQSEwoLd2FpdGVyc19tYXgYEiABKAQSFQoNd2FpdGluZ19jYWxscxgTIAEoBBIXCg9saXZlX2xlYXNlc19tYXgYFCABKAQSEAoId2F0Y2hlcnMYFSABKAQSFAoMd2F0Y2hlcnNfbWF4GBYgASgEEhwKFGhpc3Rvcnlfb2xkZXN0X2luZGV4GBcgASgEEhUKDWhpc3RvcnlfYnl0ZXMYGCABKAQSEwoLY29ubmVjdGlvbnMYGSABKAQSFwoPY29ubmVjdGlvbnNfbWF4GBogASgEEg0KBWNhbGxzGBsgASgEEhEKCWNhbGxzX21heBgcIAEoBBIUCgxsZWFzZXNfYnl0ZXMYHSABKAQSGAoQbGVhc2VzX2J5dGVzX21heBgeIAEoBBIbCg50bHNfZXhwaXJlc19hdBgfIAEoBEgAiAEBEh0KEGFjY2Vzc19maWxlX2hhc2gYICABKARIAYgBARIbCg5hdm9pZHNfbGVhZGluZxghIAEoCEgCiAEBEiYKGWlzX3Byb21vdGVkX2F1dG9tYXRpY2FsbHkYIiABKAhIA4gBARIQCgh3YXJuaW5ncxgjIAMoCRIOCgZmYXVsdHMYJCADKAkSFQoNd2h5X25vX2dyYW50cxglIAEoCRIPCgdiYWNrbG9nGCYgASgEEg0KBWxldmVsGCcgASgNEhEKCWxldmVsX21heBgoIAEoDUIRCg9fdGxzX2V4cGlyZXNfYXRCEwoRX2FjY2Vzc19maWxlX2hhc2hCEQoPX2F2b2lkc19sZWFkaW5nQhwKGl9pc19wcm9tb3RlZF9hdXRvbWF0aWNhbGx5IssBCgZNZW1iZXISDwoHbm9kZV9pZBgBIAEoBBITCgtpbnN0YW5jZV9pZBgCIAEoCRIUCgxwZWVyX2FkZHJlc3MYAyABKAkSFgoOY2xpZW50X2FkZHJlc3MYBCABKAkSDQoFdm90ZXIYBSABKAgSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhwKD2xhc3RfY29udGFjdF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QhIKEF9sYXN0X2NvbnRhY3RfbXMiDwoNV2hvQW1JUmVxdWVzdCKKAQoOV2hvQW1JUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEg4KBmNhbGxlchgCIAEoCRIMCgRyZWFkGAMgAygJEgwKBGhvbGQYBCADKAkSDQoFYWRtaXQYBSADKAkSDwoHb3BlcmF0ZRgGIAEoCCJACg1SZXZva2VSZXF1ZXN0EhAKCHJlc291cmNlGAEgASgJEg0KBXRva2VuGAIgASgEEg4KBnJlYXNvbhgDIAEoCSLDAQoOUmV2b2tlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEigKB3Jldm9rZWQYAiABKAsyFS5mZW5jZXBvc3QudjEuUmV2b2tlZEgAEiQKBWVuZGVkGAMgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASKAoHdW5rbm93bhgEIAEoCzIVLmZlbmNlcG9zdC52MS5Vbmtub3duSABCCQoHb3V0Y29tZSIaCgdSZXZva2VkEg8KB2FscmVhZHkYASABKAgiSQoWQmVnaW5SZXZvY2F0aW9uUmVxdWVzdBIQCghyZXNvdXJjZRgBIAEoCRINCgV0b2tlbhgCIAEoBBIOCgZyZWFzb24YAyABKAkigAIKF0JlZ2luUmV2b2NhdGlvblJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIyCgdwZW5kaW5nGAIgASgLMh8uZmVuY2Vwb3N0LnYxLlJldm9jYXRpb25QZW5kaW5nSAASKAoHcmV2b2tlZBgDIAEoCzIVLmZlbmNlcG9zdC52MS5SZXZva2VkSAASJAoFZW5kZWQYBCABKAsyEy5mZW5jZXBvc3QudjEuRW5kZWRIABIoCgd1bmtub3duGAUgASgLMhUuZmVuY2Vwb3N0LnYxLlVua25vd25IAEIJCgdvdXRjb21lIkoKEVJldm9jYXRpb25QZW5kaW5nEg4KBmhvbGRlchgBIAEoCRIUCgxyZW1haW5pbmdfbXMYAiABKAQSDwoHYWxyZWFkeRgDIAEoCCIRCg9GaW5hbGl6ZVJlcXVlc3QiYAoQRmluYWxpemVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISDQoFbGV2ZWwYAiABKA0SDwoHYWxyZWFkeRgDIAEoCCI4ChFSYWlzZUZsb29yUmVxdWVzdBINCgVhYm92ZRgBIAEoBBIUCgxiZXlvbmRfY2xvY2sYAiABKAgiUQoSUmFpc2VGbG9vclJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchINCgVmbG9vchgCIAEoBCI3Cg5BZGROb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEEhQKDHBlZXJfYWRkcmVzcxgCIAEoCSJlCg9BZGROb2RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiQKBm1lbWJlchgCIAEoCzIULmZlbmNlcG9zdC52MS5NZW1iZXIiIQoOUHJvbW90ZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCI/Cg9Qcm9tb3RlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyIiQKEVJlbW92ZU5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQiQgoSUmVtb3ZlTm9kZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlciIoChVUcmFuc2ZlckxlYWRlclJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCJsChZUcmFuc2ZlckxlYWRlclJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIkCgZsZWFkZXIYAiABKAsyFC5mZW5jZXBvc3QudjEuTGVhZGVyIhQKEkZvcm1DbHVzdGVyUmVxdWVzdCJDChNGb3JtQ2x1c3RlclJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlciJUChFVcGRhdGVOb2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEEhQKDHBlZXJfYWRkcmVzcxgCIAEoCRIYChBvbGRfcHJvY2Vzc19nb25lGAMgASgIIkIKElVwZGF0ZU5vZGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXIiJQoSUmVwbGFjZU5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQifAoTUmVwbGFjZU5vZGVSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISFQoLbmV3X25vZGVfaWQYAiABKARIABIVCgt3YWl0aW5nX2ZvchgDIAEoCUgAQgkKB291dGNvbWUqeAoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9MRUFERVIQARIRCg1ST0xFX0ZPTExPV0VSEAISEgoOUk9MRV9DQU5ESURBVEUQAxIQCgxST0xFX0xFQVJORVIQBBIQCgxST0xFX0ZPUk1JTkcQBTKSBgoHQ2x1c3RlchJDCgZTdGF0dXMSGy5mZW5jZXBvc3QudjEuU3RhdHVzUmVxdWVzdBocLmZlbmNlcG9zdC52MS5TdGF0dXNSZXNwb25zZRJDCgZXaG9BbUkSGy5mZW5jZXBvc3QudjEuV2hvQW1JUmVxdWVzdBocLmZlbmNlcG9zdC52MS5XaG9BbUlSZXNwb25zZRJDCgZSZXZva2USGy5mZW5jZXBvc3QudjEuUmV2b2tlUmVxdWVzdBocLmZlbmNlcG9zdC52MS5SZXZva2VSZXNwb25zZRJeCg9CZWdpblJldm9jYXRpb24SJC5mZW5jZXBvc3QudjEuQmVnaW5SZXZvY2F0aW9uUmVxdWVzdBolLmZlbmNlcG9zdC52MS5CZWdpblJldm9jYXRpb25SZXNwb25zZRJJCghGaW5hbGl6ZRIdLmZlbmNlcG9zdC52MS5GaW5hbGl6ZVJlcXVlc3QaHi5mZW5jZXBvc3QudjEuRmluYWxpemVSZXNwb25zZRJPCgpSYWlzZUZsb29yEh8uZmVuY2Vwb3N0LnYxLlJhaXNlRmxvb3JSZXF1ZXN0GiAuZmVuY2Vwb3N0LnYxLlJhaXNlRmxvb3JSZXNwb25zZRJGCgdBZGROb2RlEhwuZmVuY2Vwb3N0LnYxLkFkZE5vZGVSZXF1ZXN0Gh0uZmVuY2Vwb3N0LnYxLkFkZE5vZGVSZXNwb25zZRJGCgdQcm9tb3RlEhwuZmVuY2Vwb3N0LnYxLlByb21vdGVSZXF1ZXN0Gh0uZmVuY2Vwb3N0LnYxLlByb21vdGVSZXNwb25zZRJPCgpSZW1vdmVOb2RlEh8uZmVuY2Vwb3N0LnYxLlJlbW92ZU5vZGVSZXF1ZXN0GiAuZmVuY2Vwb3N0LnYxLlJlbW92ZU5vZGVSZXNwb25zZRJbCg5UcmFuc2ZlckxlYWRlchIjLmZlbmNlcG9zdC52MS5UcmFuc2ZlckxlYWRlclJlcXVlc3QaJC5mZW5jZXBvc3QudjEuVHJhbnNmZXJMZWFkZXJSZXNwb25zZTKFAgoKTWVtYmVyc2hpcBJSCgtGb3JtQ2x1c3RlchIgLmZlbmNlcG9zdC52MS5Gb3JtQ2x1c3RlclJlcXVlc3QaIS5mZW5jZXBvc3QudjEuRm9ybUNsdXN0ZXJSZXNwb25zZRJPCgpVcGRhdGVOb2RlEh8uZmVuY2Vwb3N0LnYxLlVwZGF0ZU5vZGVSZXF1ZXN0GiAuZmVuY2Vwb3N0LnYxLlVwZGF0ZU5vZGVSZXNwb25zZRJSCgtSZXBsYWNlTm9kZRIgLmZlbmNlcG9zdC52MS5SZXBsYWNlTm9kZVJlcXVlc3QaIS5mZW5jZXBvc3QudjEuUmVwbGFjZU5vZGVSZXNwb25zZUIaWhhmZW5jZXBvc3QvdjE7ZmVuY2Vwb3N0djFiBnByb3RvMw", [file_fencepost_v1_issuer]);
 
 /**
  * @generated from message fencepost.v1.StatusRequest
@@ -283,6 +283,19 @@ export type StatusResponse = Message<"fencepost.v1.StatusResponse"> & {
    * @generated from field: uint64 backlog = 38;
    */
   backlog: bigint;
+
+  /**
+   * The level of this node's state, which says what commands the log may have, and the highest level that this node
+   * supports. Finalize is due if all members support a higher level than the cluster has.
+   *
+   * @generated from field: uint32 level = 39;
+   */
+  level: number;
+
+  /**
+   * @generated from field: uint32 level_max = 40;
+   */
+  levelMax: number;
 };
 
 /**
@@ -489,6 +502,12 @@ export const RevokeResponseSchema: GenMessage<RevokeResponse> = /*@__PURE__*/
  * @generated from message fencepost.v1.Revoked
  */
 export type Revoked = Message<"fencepost.v1.Revoked"> & {
+  /**
+   * An earlier call had revoked the grant, possibly a copy of this one.
+   *
+   * @generated from field: bool already = 1;
+   */
+  already: boolean;
 };
 
 /**
@@ -497,6 +516,162 @@ export type Revoked = Message<"fencepost.v1.Revoked"> & {
  */
 export const RevokedSchema: GenMessage<Revoked> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_cluster, 7);
+
+/**
+ * @generated from message fencepost.v1.BeginRevocationRequest
+ */
+export type BeginRevocationRequest = Message<"fencepost.v1.BeginRevocationRequest"> & {
+  /**
+   * As in RevokeRequest.
+   *
+   * @generated from field: string resource = 1;
+   */
+  resource: string;
+
+  /**
+   * @generated from field: uint64 token = 2;
+   */
+  token: bigint;
+
+  /**
+   * @generated from field: string reason = 3;
+   */
+  reason: string;
+};
+
+/**
+ * Describes the message fencepost.v1.BeginRevocationRequest.
+ * Use `create(BeginRevocationRequestSchema)` to create a new message.
+ */
+export const BeginRevocationRequestSchema: GenMessage<BeginRevocationRequest> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 8);
+
+/**
+ * @generated from message fencepost.v1.BeginRevocationResponse
+ */
+export type BeginRevocationResponse = Message<"fencepost.v1.BeginRevocationResponse"> & {
+  /**
+   * @generated from field: fencepost.v1.ResponseHeader header = 1;
+   */
+  header?: ResponseHeader;
+
+  /**
+   * @generated from oneof fencepost.v1.BeginRevocationResponse.outcome
+   */
+  outcome: {
+    /**
+     * The revocation is pending, because of this call or an earlier one.
+     *
+     * @generated from field: fencepost.v1.RevocationPending pending = 2;
+     */
+    value: RevocationPending;
+    case: "pending";
+  } | {
+    /**
+     * The grant has ended as revoked.
+     *
+     * @generated from field: fencepost.v1.Revoked revoked = 3;
+     */
+    value: Revoked;
+    case: "revoked";
+  } | {
+    /**
+     * The grant had already ended in another way.
+     *
+     * @generated from field: fencepost.v1.Ended ended = 4;
+     */
+    value: Ended;
+    case: "ended";
+  } | {
+    /**
+     * @generated from field: fencepost.v1.Unknown unknown = 5;
+     */
+    value: Unknown;
+    case: "unknown";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message fencepost.v1.BeginRevocationResponse.
+ * Use `create(BeginRevocationResponseSchema)` to create a new message.
+ */
+export const BeginRevocationResponseSchema: GenMessage<BeginRevocationResponse> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 9);
+
+/**
+ * @generated from message fencepost.v1.RevocationPending
+ */
+export type RevocationPending = Message<"fencepost.v1.RevocationPending"> & {
+  /**
+   * @generated from field: string holder = 1;
+   */
+  holder: string;
+
+  /**
+   * The approximate time until the lease ends. The grant ends then at the latest.
+   *
+   * @generated from field: uint64 remaining_ms = 2;
+   */
+  remainingMs: bigint;
+
+  /**
+   * An earlier call had begun the revocation, possibly a copy of this one. Its reason and its operator stay.
+   *
+   * @generated from field: bool already = 3;
+   */
+  already: boolean;
+};
+
+/**
+ * Describes the message fencepost.v1.RevocationPending.
+ * Use `create(RevocationPendingSchema)` to create a new message.
+ */
+export const RevocationPendingSchema: GenMessage<RevocationPending> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 10);
+
+/**
+ * @generated from message fencepost.v1.FinalizeRequest
+ */
+export type FinalizeRequest = Message<"fencepost.v1.FinalizeRequest"> & {
+};
+
+/**
+ * Describes the message fencepost.v1.FinalizeRequest.
+ * Use `create(FinalizeRequestSchema)` to create a new message.
+ */
+export const FinalizeRequestSchema: GenMessage<FinalizeRequest> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 11);
+
+/**
+ * @generated from message fencepost.v1.FinalizeResponse
+ */
+export type FinalizeResponse = Message<"fencepost.v1.FinalizeResponse"> & {
+  /**
+   * @generated from field: fencepost.v1.ResponseHeader header = 1;
+   */
+  header?: ResponseHeader;
+
+  /**
+   * The level of the cluster.
+   *
+   * @generated from field: uint32 level = 2;
+   */
+  level: number;
+
+  /**
+   * The cluster had this level before.
+   *
+   * @generated from field: bool already = 3;
+   */
+  already: boolean;
+};
+
+/**
+ * Describes the message fencepost.v1.FinalizeResponse.
+ * Use `create(FinalizeResponseSchema)` to create a new message.
+ */
+export const FinalizeResponseSchema: GenMessage<FinalizeResponse> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_cluster, 12);
 
 /**
  * @generated from message fencepost.v1.RaiseFloorRequest
@@ -522,7 +697,7 @@ export type RaiseFloorRequest = Message<"fencepost.v1.RaiseFloorRequest"> & {
  * Use `create(RaiseFloorRequestSchema)` to create a new message.
  */
 export const RaiseFloorRequestSchema: GenMessage<RaiseFloorRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 8);
+  messageDesc(file_fencepost_v1_cluster, 13);
 
 /**
  * @generated from message fencepost.v1.RaiseFloorResponse
@@ -546,7 +721,7 @@ export type RaiseFloorResponse = Message<"fencepost.v1.RaiseFloorResponse"> & {
  * Use `create(RaiseFloorResponseSchema)` to create a new message.
  */
 export const RaiseFloorResponseSchema: GenMessage<RaiseFloorResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 9);
+  messageDesc(file_fencepost_v1_cluster, 14);
 
 /**
  * @generated from message fencepost.v1.AddNodeRequest
@@ -572,7 +747,7 @@ export type AddNodeRequest = Message<"fencepost.v1.AddNodeRequest"> & {
  * Use `create(AddNodeRequestSchema)` to create a new message.
  */
 export const AddNodeRequestSchema: GenMessage<AddNodeRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 10);
+  messageDesc(file_fencepost_v1_cluster, 15);
 
 /**
  * @generated from message fencepost.v1.AddNodeResponse
@@ -596,7 +771,7 @@ export type AddNodeResponse = Message<"fencepost.v1.AddNodeResponse"> & {
  * Use `create(AddNodeResponseSchema)` to create a new message.
  */
 export const AddNodeResponseSchema: GenMessage<AddNodeResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 11);
+  messageDesc(file_fencepost_v1_cluster, 16);
 
 /**
  * @generated from message fencepost.v1.PromoteRequest
@@ -613,7 +788,7 @@ export type PromoteRequest = Message<"fencepost.v1.PromoteRequest"> & {
  * Use `create(PromoteRequestSchema)` to create a new message.
  */
 export const PromoteRequestSchema: GenMessage<PromoteRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 12);
+  messageDesc(file_fencepost_v1_cluster, 17);
 
 /**
  * @generated from message fencepost.v1.PromoteResponse
@@ -630,7 +805,7 @@ export type PromoteResponse = Message<"fencepost.v1.PromoteResponse"> & {
  * Use `create(PromoteResponseSchema)` to create a new message.
  */
 export const PromoteResponseSchema: GenMessage<PromoteResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 13);
+  messageDesc(file_fencepost_v1_cluster, 18);
 
 /**
  * @generated from message fencepost.v1.RemoveNodeRequest
@@ -647,7 +822,7 @@ export type RemoveNodeRequest = Message<"fencepost.v1.RemoveNodeRequest"> & {
  * Use `create(RemoveNodeRequestSchema)` to create a new message.
  */
 export const RemoveNodeRequestSchema: GenMessage<RemoveNodeRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 14);
+  messageDesc(file_fencepost_v1_cluster, 19);
 
 /**
  * @generated from message fencepost.v1.RemoveNodeResponse
@@ -664,7 +839,7 @@ export type RemoveNodeResponse = Message<"fencepost.v1.RemoveNodeResponse"> & {
  * Use `create(RemoveNodeResponseSchema)` to create a new message.
  */
 export const RemoveNodeResponseSchema: GenMessage<RemoveNodeResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 15);
+  messageDesc(file_fencepost_v1_cluster, 20);
 
 /**
  * @generated from message fencepost.v1.TransferLeaderRequest
@@ -683,7 +858,7 @@ export type TransferLeaderRequest = Message<"fencepost.v1.TransferLeaderRequest"
  * Use `create(TransferLeaderRequestSchema)` to create a new message.
  */
 export const TransferLeaderRequestSchema: GenMessage<TransferLeaderRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 16);
+  messageDesc(file_fencepost_v1_cluster, 21);
 
 /**
  * @generated from message fencepost.v1.TransferLeaderResponse
@@ -707,7 +882,7 @@ export type TransferLeaderResponse = Message<"fencepost.v1.TransferLeaderRespons
  * Use `create(TransferLeaderResponseSchema)` to create a new message.
  */
 export const TransferLeaderResponseSchema: GenMessage<TransferLeaderResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 17);
+  messageDesc(file_fencepost_v1_cluster, 22);
 
 /**
  * @generated from message fencepost.v1.FormClusterRequest
@@ -720,7 +895,7 @@ export type FormClusterRequest = Message<"fencepost.v1.FormClusterRequest"> & {
  * Use `create(FormClusterRequestSchema)` to create a new message.
  */
 export const FormClusterRequestSchema: GenMessage<FormClusterRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 18);
+  messageDesc(file_fencepost_v1_cluster, 23);
 
 /**
  * @generated from message fencepost.v1.FormClusterResponse
@@ -739,7 +914,7 @@ export type FormClusterResponse = Message<"fencepost.v1.FormClusterResponse"> & 
  * Use `create(FormClusterResponseSchema)` to create a new message.
  */
 export const FormClusterResponseSchema: GenMessage<FormClusterResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 19);
+  messageDesc(file_fencepost_v1_cluster, 24);
 
 /**
  * @generated from message fencepost.v1.UpdateNodeRequest
@@ -773,7 +948,7 @@ export type UpdateNodeRequest = Message<"fencepost.v1.UpdateNodeRequest"> & {
  * Use `create(UpdateNodeRequestSchema)` to create a new message.
  */
 export const UpdateNodeRequestSchema: GenMessage<UpdateNodeRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 20);
+  messageDesc(file_fencepost_v1_cluster, 25);
 
 /**
  * @generated from message fencepost.v1.UpdateNodeResponse
@@ -790,7 +965,7 @@ export type UpdateNodeResponse = Message<"fencepost.v1.UpdateNodeResponse"> & {
  * Use `create(UpdateNodeResponseSchema)` to create a new message.
  */
 export const UpdateNodeResponseSchema: GenMessage<UpdateNodeResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 21);
+  messageDesc(file_fencepost_v1_cluster, 26);
 
 /**
  * @generated from message fencepost.v1.ReplaceNodeRequest
@@ -807,7 +982,7 @@ export type ReplaceNodeRequest = Message<"fencepost.v1.ReplaceNodeRequest"> & {
  * Use `create(ReplaceNodeRequestSchema)` to create a new message.
  */
 export const ReplaceNodeRequestSchema: GenMessage<ReplaceNodeRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 22);
+  messageDesc(file_fencepost_v1_cluster, 27);
 
 /**
  * @generated from message fencepost.v1.ReplaceNodeResponse
@@ -845,7 +1020,7 @@ export type ReplaceNodeResponse = Message<"fencepost.v1.ReplaceNodeResponse"> & 
  * Use `create(ReplaceNodeResponseSchema)` to create a new message.
  */
 export const ReplaceNodeResponseSchema: GenMessage<ReplaceNodeResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_cluster, 23);
+  messageDesc(file_fencepost_v1_cluster, 28);
 
 /**
  * @generated from enum fencepost.v1.Role
@@ -917,7 +1092,8 @@ export const Cluster: GenService<{
     output: typeof WhoAmIResponseSchema;
   },
   /**
-   * Ends a grant. The request names the token, so a repeated or late call never affects a newer grant.
+   * Ends a grant at once, although its holder may still work. The request names the token, so a repeated or late call
+   * never affects a newer grant.
    *
    * @generated from rpc fencepost.v1.Cluster.Revoke
    */
@@ -925,6 +1101,29 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof RevokeRequestSchema;
     output: typeof RevokeResponseSchema;
+  },
+  /**
+   * Revokes a grant, and lets its holder stop first. From now on, the grant cannot be renewed, resumed or superseded. It
+   * ends as REVOKED when its holder releases it, or with its lease. It ends at once if only a minimum hold remains.
+   * REFUSED until the cluster is finalized.
+   *
+   * @generated from rpc fencepost.v1.Cluster.BeginRevocation
+   */
+  beginRevocation: {
+    methodKind: "unary";
+    input: typeof BeginRevocationRequestSchema;
+    output: typeof BeginRevocationResponseSchema;
+  },
+  /**
+   * Enables the log commands of the leader's version. REFUSED unless all members answer, and support them. After a
+   * success or an unknown outcome, no node can be downgraded. It may be repeated.
+   *
+   * @generated from rpc fencepost.v1.Cluster.Finalize
+   */
+  finalize: {
+    methodKind: "unary";
+    input: typeof FinalizeRequestSchema;
+    output: typeof FinalizeResponseSchema;
   },
   /**
    * Makes all future tokens greater than a number, for instance than the tokens of a system that you migrate

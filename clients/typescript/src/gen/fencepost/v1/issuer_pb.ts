@@ -56,7 +56,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file fencepost/v1/issuer.proto.
  */
 export const file_fencepost_v1_issuer: GenFile = /*@__PURE__*/
-  fileDesc("ChlmZW5jZXBvc3QvdjEvaXNzdWVyLnByb3RvEgxmZW5jZXBvc3QudjEiqgEKDlJlc3BvbnNlSGVhZGVyEhIKCmNsdXN0ZXJfaWQYASABKAkSDgoGaXNzdWVyGAIgASgJEhUKDWFwcGxpZWRfaW5kZXgYAyABKAQSJAoGbGVhZGVyGAQgASgLMhQuZmVuY2Vwb3N0LnYxLkxlYWRlchIPCgdub2RlX2lkGAUgASgEEhMKC3doeV9ub19wYXJ0GAYgASgJEhEKCWNvbmdlc3RlZBgHIAEoCCI4CgZMZWFkZXISDwoHbm9kZV9pZBgBIAEoBBIPCgdhZGRyZXNzGAIgASgJEgwKBHRlcm0YAyABKAQiMwoFVG9rZW4SDQoFdmFsdWUYASABKAQSDAoEdGVybRgCIAEoBBINCgVpbmRleBgDIAEoBCI0CgdBc2tlZEF0EhIKCmNsdXN0ZXJfaWQYASABKAkSFQoNYXBwbGllZF9pbmRleBgCIAEoBCKhAQoOQWNxdWlyZVJlcXVlc3QSEAoIcmVzb3VyY2UYASABKAkSDgoGaG9sZGVyGAIgASgJEg4KBnR0bF9tcxgDIAEoBBISCgpyZXF1ZXN0X2lkGAQgASgMEg8KB2F0dGVtcHQYBSABKA0SJwoIYXNrZWRfYXQYBiABKAsyFS5mZW5jZXBvc3QudjEuQXNrZWRBdBIPCgd3YWl0X21zGAcgASgEIugBCg9BY3F1aXJlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEigKB2dyYW50ZWQYAiABKAsyFS5mZW5jZXBvc3QudjEuR3JhbnRlZEgAEiIKBGhlbGQYAyABKAsyEi5mZW5jZXBvc3QudjEuSGVsZEgAEiQKBWVuZGVkGAQgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASIgoEbGVmdBgFIAEoCzISLmZlbmNlcG9zdC52MS5MZWZ0SABCCQoHb3V0Y29tZUoECAYQByIqCgRMZWZ0EiIKA2hvdxgBIAEoDjIVLmZlbmNlcG9zdC52MS5MZWZ0SG93IoEBCg9XaXRoZHJhd1JlcXVlc3QSEAoIcmVzb3VyY2UYASABKAkSDgoGaG9sZGVyGAIgASgJEhIKCnJlcXVlc3RfaWQYAyABKAwSDwoHYXR0ZW1wdBgEIAEoDRInCghhc2tlZF9hdBgFIAEoCzIVLmZlbmNlcG9zdC52MS5Bc2tlZEF0Io8CChBXaXRoZHJhd1Jlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIiCgRsZWZ0GAIgASgLMhIuZmVuY2Vwb3N0LnYxLkxlZnRIABIoCgdncmFudGVkGAMgASgLMhUuZmVuY2Vwb3N0LnYxLkdyYW50ZWRIABIkCgVlbmRlZBgEIAEoCzITLmZlbmNlcG9zdC52MS5FbmRlZEgAEiQKBXN0YWxlGAUgASgLMhMuZmVuY2Vwb3N0LnYxLlN0YWxlSAASKAoHcmVmdXNlZBgGIAEoCzIVLmZlbmNlcG9zdC52MS5SZWZ1c2VkSABCCQoHb3V0Y29tZSIHCgVTdGFsZSIJCgdSZWZ1c2VkIoEBCgdHcmFudGVkEiIKBXRva2VuGAEgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEhAKCGxlYXNlX21zGAIgASgEEhIKCmFmdGVyX3dhaXQYAyABKAgSEAoIcmVwbGF5ZWQYBCABKAgSGgoSZ3JhbnRlZF9hdF91bml4X21zGAUgASgEInEKBEhlbGQSDgoGaG9sZGVyGAEgASgJEiIKBXRva2VuGAIgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEhQKDHJlbWFpbmluZ19tcxgDIAEoBBINCgVxdWV1ZRgEIAEoDRIQCghyZXBsYXllZBgFIAEoCCJQCgVFbmRlZBIiCgV0b2tlbhgBIAEoCzITLmZlbmNlcG9zdC52MS5Ub2tlbhIjCgNob3cYAiABKA4yFi5mZW5jZXBvc3QudjEuRW5kZWRIb3ciCQoHVW5rbm93biI2CgxSZW5ld1JlcXVlc3QSJgoFaXRlbXMYASADKAsyFy5mZW5jZXBvc3QudjEuUmVuZXdJdGVtIkwKCVJlbmV3SXRlbRIQCghyZXNvdXJjZRgBIAEoCRIOCgZob2xkZXIYAiABKAkSDQoFdG9rZW4YAyABKAQSDgoGdHRsX21zGAQgASgEImsKDVJlbmV3UmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiwKCG91dGNvbWVzGAIgAygLMhouZmVuY2Vwb3N0LnYxLlJlbmV3T3V0Y29tZSKTAQoMUmVuZXdPdXRjb21lEigKB3JlbmV3ZWQYASABKAsyFS5mZW5jZXBvc3QudjEuUmVuZXdlZEgAEiQKBWVuZGVkGAIgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASKAoHdW5rbm93bhgDIAEoCzIVLmZlbmNlcG9zdC52MS5Vbmtub3duSABCCQoHb3V0Y29tZSIbCgdSZW5ld2VkEhAKCGxlYXNlX21zGAEgASgEIkEKDlJlbGVhc2VSZXF1ZXN0EhAKCHJlc291cmNlGAEgASgJEg4KBmhvbGRlchgCIAEoCRINCgV0b2tlbhgDIAEoBCLGAQoPUmVsZWFzZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIqCghyZWxlYXNlZBgCIAEoCzIWLmZlbmNlcG9zdC52MS5SZWxlYXNlZEgAEiQKBWVuZGVkGAMgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASKAoHdW5rbm93bhgEIAEoCzIVLmZlbmNlcG9zdC52MS5Vbmtub3duSABCCQoHb3V0Y29tZSIKCghSZWxlYXNlZCKFAQoNUmVzdW1lUmVxdWVzdBIQCghyZXNvdXJjZRgBIAEoCRIOCgZob2xkZXIYAiABKAkSDQoFdG9rZW4YAyABKAQSDgoGaXNzdWVyGAQgASgJEg4KBnR0bF9tcxgFIAEoBBISCgpyZXF1ZXN0X2lkGAYgASgMEg8KB2F0dGVtcHQYByABKA0ixwEKDlJlc3VtZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIoCgdncmFudGVkGAIgASgLMhUuZmVuY2Vwb3N0LnYxLkdyYW50ZWRIABIuCgdyZWZ1c2VkGAMgASgLMhsuZmVuY2Vwb3N0LnYxLlRpY2tldFJlZnVzZWRIABIiCgRsZWZ0GAQgASgLMhIuZmVuY2Vwb3N0LnYxLkxlZnRIAEIJCgdvdXRjb21lIjQKDVRpY2tldFJlZnVzZWQSIwoDaG93GAEgASgOMhYuZmVuY2Vwb3N0LnYxLkVuZGVkSG93IkcKDkluc3BlY3RSZXF1ZXN0EhAKCHJlc291cmNlGAEgASgJEg4KBmhvbGRlchgCIAEoCRITCgthZnRlcl90b2tlbhgDIAEoBCKEAQoPSW5zcGVjdFJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIiCgVncmFudBgCIAEoCzITLmZlbmNlcG9zdC52MS5HcmFudBINCgVxdWV1ZRgDIAEoDRIQCghwb3NpdGlvbhgEIAEoDSK9AQoFR3JhbnQSEAoIcmVzb3VyY2UYASABKAkSDgoGaG9sZGVyGAIgASgJEiIKBXRva2VuGAMgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEg4KBnR0bF9tcxgEIAEoBBIUCgxyZW1haW5pbmdfbXMYBSABKAQSEAoIcmVuZXdhbHMYBiABKAQSGgoSZ3JhbnRlZF9hdF91bml4X21zGAcgASgEEhoKEmV4cGlyZXNfYXRfdW5peF9tcxgIIAEoBCJZCgtMaXN0UmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkSEwoLYWZ0ZXJfdG9rZW4YBCABKAQiegoMTGlzdFJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIjCgZncmFudHMYAiADKAsyEy5mZW5jZXBvc3QudjEuR3JhbnQSFwoPbmV4dF9wYWdlX3Rva2VuGAMgASgJItwCCg9QaXBlbGluZVJlcXVlc3QSCgoCaWQYASABKAQSEgoKdGltZW91dF9tcxgCIAEoBBIvCgdhY3F1aXJlGAMgASgLMhwuZmVuY2Vwb3N0LnYxLkFjcXVpcmVSZXF1ZXN0SAASKwoFcmVuZXcYBCABKAsyGi5mZW5jZXBvc3QudjEuUmVuZXdSZXF1ZXN0SAASLwoHcmVsZWFzZRgFIAEoCzIcLmZlbmNlcG9zdC52MS5SZWxlYXNlUmVxdWVzdEgAEjEKCHdpdGhkcmF3GAYgASgLMh0uZmVuY2Vwb3N0LnYxLldpdGhkcmF3UmVxdWVzdEgAEi8KB2luc3BlY3QYByABKAsyHC5mZW5jZXBvc3QudjEuSW5zcGVjdFJlcXVlc3RIABIpCgRsaXN0GAggASgLMhkuZmVuY2Vwb3N0LnYxLkxpc3RSZXF1ZXN0SABCCwoJb3BlcmF0aW9uIv4CChBQaXBlbGluZVJlc3BvbnNlEgoKAmlkGAEgASgEEjAKB2FjcXVpcmUYAiABKAsyHS5mZW5jZXBvc3QudjEuQWNxdWlyZVJlc3BvbnNlSAASLAoFcmVuZXcYAyABKAsyGy5mZW5jZXBvc3QudjEuUmVuZXdSZXNwb25zZUgAEjAKB3JlbGVhc2UYBCABKAsyHS5mZW5jZXBvc3QudjEuUmVsZWFzZVJlc3BvbnNlSAASMgoId2l0aGRyYXcYBSABKAsyHi5mZW5jZXBvc3QudjEuV2l0aGRyYXdSZXNwb25zZUgAEjAKB2luc3BlY3QYBiABKAsyHS5mZW5jZXBvc3QudjEuSW5zcGVjdFJlc3BvbnNlSAASKgoEbGlzdBgHIAEoCzIaLmZlbmNlcG9zdC52MS5MaXN0UmVzcG9uc2VIABIwCgdmYWlsdXJlGAggASgLMh0uZmVuY2Vwb3N0LnYxLlBpcGVsaW5lRmFpbHVyZUgAQggKBmFuc3dlciJBCg9QaXBlbGluZUZhaWx1cmUSDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAwiKwoGQ3Vyc29yEhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFaW5kZXgYAiABKAQiiAEKDFdhdGNoUmVxdWVzdBISCghyZXNvdXJjZRgBIAEoCUgAEhAKBnByZWZpeBgCIAEoCUgAEiMKBWFmdGVyGAMgASgLMhQuZmVuY2Vwb3N0LnYxLkN1cnNvchIQCghyZW5ld2FscxgEIAEoCBITCgtwcm9ncmVzc19tcxgFIAEoDUIGCgR3aGF0Io0BCg1XYXRjaFJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIkCgZjdXJzb3IYAiABKAsyFC5mZW5jZXBvc3QudjEuQ3Vyc29yEigKBmV2ZW50cxgDIAMoCzIYLmZlbmNlcG9zdC52MS5XYXRjaEV2ZW50ItoBCgpXYXRjaEV2ZW50EioKBGtpbmQYASABKA4yHC5mZW5jZXBvc3QudjEuV2F0Y2hFdmVudEtpbmQSEAoIcmVzb3VyY2UYAiABKAkSDgoGaG9sZGVyGAMgASgJEiIKBXRva2VuGAQgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEhAKCGxlYXNlX21zGAUgASgEEhIKCmFmdGVyX3dhaXQYBiABKAgSEAoIcG9zaXRpb24YByABKA0SDgoGcmVhc29uGAggASgJEhIKCmF0X3VuaXhfbXMYCSABKAQqhAEKB0xlZnRIb3cSGAoUTEVGVF9IT1dfVU5TUEVDSUZJRUQQABIWChJMRUZUX0hPV19XSVRIRFJBV04QARIXChNMRUZUX0hPV19XQUlURURfT1VUEAISFwoTTEVGVF9IT1dfU1VQRVJTRURFRBADEhUKEUxFRlRfSE9XX0RFVEFDSEVEEAQqhQEKCEVuZGVkSG93EhkKFUVOREVEX0hPV19VTlNQRUNJRklFRBAAEhYKEkVOREVEX0hPV19SRUxFQVNFRBABEhUKEUVOREVEX0hPV19FWFBJUkVEEAISFQoRRU5ERURfSE9XX1JFVk9LRUQQAxIYChRFTkRFRF9IT1dfU1VQRVJTRURFRBAEKo4DCg5XYXRjaEV2ZW50S2luZBIgChxXQVRDSF9FVkVOVF9LSU5EX1VOU1BFQ0lGSUVEEAASHAoYV0FUQ0hfRVZFTlRfS0lORF9HUkFOVEVEEAESHAoYV0FUQ0hfRVZFTlRfS0lORF9SRU5FV0VEEAISHQoZV0FUQ0hfRVZFTlRfS0lORF9SRUxFQVNFRBADEhwKGFdBVENIX0VWRU5UX0tJTkRfRVhQSVJFRBAEEhwKGFdBVENIX0VWRU5UX0tJTkRfUkVWT0tFRBAFEh8KG1dBVENIX0VWRU5UX0tJTkRfU1VQRVJTRURFRBAGEhsKF1dBVENIX0VWRU5UX0tJTkRfUVVFVUVEEAcSHgoaV0FUQ0hfRVZFTlRfS0lORF9XSVRIRFJBV04QCBIfChtXQVRDSF9FVkVOVF9LSU5EX1dBSVRFRF9PVVQQCRIlCiFXQVRDSF9FVkVOVF9LSU5EX1BMQUNFX1NVUEVSU0VERUQQChIdChlXQVRDSF9FVkVOVF9LSU5EX0RFVEFDSEVEEAsyvwQKBklzc3VlchJGCgdBY3F1aXJlEhwuZmVuY2Vwb3N0LnYxLkFjcXVpcmVSZXF1ZXN0Gh0uZmVuY2Vwb3N0LnYxLkFjcXVpcmVSZXNwb25zZRJJCghXaXRoZHJhdxIdLmZlbmNlcG9zdC52MS5XaXRoZHJhd1JlcXVlc3QaHi5mZW5jZXBvc3QudjEuV2l0aGRyYXdSZXNwb25zZRJACgVSZW5ldxIaLmZlbmNlcG9zdC52MS5SZW5ld1JlcXVlc3QaGy5mZW5jZXBvc3QudjEuUmVuZXdSZXNwb25zZRJGCgdSZWxlYXNlEhwuZmVuY2Vwb3N0LnYxLlJlbGVhc2VSZXF1ZXN0Gh0uZmVuY2Vwb3N0LnYxLlJlbGVhc2VSZXNwb25zZRJGCgdJbnNwZWN0EhwuZmVuY2Vwb3N0LnYxLkluc3BlY3RSZXF1ZXN0Gh0uZmVuY2Vwb3N0LnYxLkluc3BlY3RSZXNwb25zZRI9CgRMaXN0EhkuZmVuY2Vwb3N0LnYxLkxpc3RSZXF1ZXN0GhouZmVuY2Vwb3N0LnYxLkxpc3RSZXNwb25zZRJNCghQaXBlbGluZRIdLmZlbmNlcG9zdC52MS5QaXBlbGluZVJlcXVlc3QaHi5mZW5jZXBvc3QudjEuUGlwZWxpbmVSZXNwb25zZSgBMAESQgoFV2F0Y2gSGi5mZW5jZXBvc3QudjEuV2F0Y2hSZXF1ZXN0GhsuZmVuY2Vwb3N0LnYxLldhdGNoUmVzcG9uc2UwATJOCgdUaWNrZXRzEkMKBlJlc3VtZRIbLmZlbmNlcG9zdC52MS5SZXN1bWVSZXF1ZXN0GhwuZmVuY2Vwb3N0LnYxLlJlc3VtZVJlc3BvbnNlQhpaGGZlbmNlcG9zdC92MTtmZW5jZXBvc3R2MWIGcHJvdG8z");
+  fileDesc("ChlmZW5jZXBvc3QvdjEvaXNzdWVyLnByb3RvEgxmZW5jZXBvc3QudjEiqgEKDlJlc3BvbnNlSGVhZGVyEhIKCmNsdXN0ZXJfaWQYASABKAkSDgoGaXNzdWVyGAIgASgJEhUKDWFwcGxpZWRfaW5kZXgYAyABKAQSJAoGbGVhZGVyGAQgASgLMhQuZmVuY2Vwb3N0LnYxLkxlYWRlchIPCgdub2RlX2lkGAUgASgEEhMKC3doeV9ub19wYXJ0GAYgASgJEhEKCWNvbmdlc3RlZBgHIAEoCCI4CgZMZWFkZXISDwoHbm9kZV9pZBgBIAEoBBIPCgdhZGRyZXNzGAIgASgJEgwKBHRlcm0YAyABKAQiMwoFVG9rZW4SDQoFdmFsdWUYASABKAQSDAoEdGVybRgCIAEoBBINCgVpbmRleBgDIAEoBCI0CgdBc2tlZEF0EhIKCmNsdXN0ZXJfaWQYASABKAkSFQoNYXBwbGllZF9pbmRleBgCIAEoBCKhAQoOQWNxdWlyZVJlcXVlc3QSEAoIcmVzb3VyY2UYASABKAkSDgoGaG9sZGVyGAIgASgJEg4KBnR0bF9tcxgDIAEoBBISCgpyZXF1ZXN0X2lkGAQgASgMEg8KB2F0dGVtcHQYBSABKA0SJwoIYXNrZWRfYXQYBiABKAsyFS5mZW5jZXBvc3QudjEuQXNrZWRBdBIPCgd3YWl0X21zGAcgASgEIugBCg9BY3F1aXJlUmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEigKB2dyYW50ZWQYAiABKAsyFS5mZW5jZXBvc3QudjEuR3JhbnRlZEgAEiIKBGhlbGQYAyABKAsyEi5mZW5jZXBvc3QudjEuSGVsZEgAEiQKBWVuZGVkGAQgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASIgoEbGVmdBgFIAEoCzISLmZlbmNlcG9zdC52MS5MZWZ0SABCCQoHb3V0Y29tZUoECAYQByIqCgRMZWZ0EiIKA2hvdxgBIAEoDjIVLmZlbmNlcG9zdC52MS5MZWZ0SG93IoEBCg9XaXRoZHJhd1JlcXVlc3QSEAoIcmVzb3VyY2UYASABKAkSDgoGaG9sZGVyGAIgASgJEhIKCnJlcXVlc3RfaWQYAyABKAwSDwoHYXR0ZW1wdBgEIAEoDRInCghhc2tlZF9hdBgFIAEoCzIVLmZlbmNlcG9zdC52MS5Bc2tlZEF0Io8CChBXaXRoZHJhd1Jlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIiCgRsZWZ0GAIgASgLMhIuZmVuY2Vwb3N0LnYxLkxlZnRIABIoCgdncmFudGVkGAMgASgLMhUuZmVuY2Vwb3N0LnYxLkdyYW50ZWRIABIkCgVlbmRlZBgEIAEoCzITLmZlbmNlcG9zdC52MS5FbmRlZEgAEiQKBXN0YWxlGAUgASgLMhMuZmVuY2Vwb3N0LnYxLlN0YWxlSAASKAoHcmVmdXNlZBgGIAEoCzIVLmZlbmNlcG9zdC52MS5SZWZ1c2VkSABCCQoHb3V0Y29tZSIHCgVTdGFsZSIJCgdSZWZ1c2VkIoEBCgdHcmFudGVkEiIKBXRva2VuGAEgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEhAKCGxlYXNlX21zGAIgASgEEhIKCmFmdGVyX3dhaXQYAyABKAgSEAoIcmVwbGF5ZWQYBCABKAgSGgoSZ3JhbnRlZF9hdF91bml4X21zGAUgASgEInEKBEhlbGQSDgoGaG9sZGVyGAEgASgJEiIKBXRva2VuGAIgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEhQKDHJlbWFpbmluZ19tcxgDIAEoBBINCgVxdWV1ZRgEIAEoDRIQCghyZXBsYXllZBgFIAEoCCJQCgVFbmRlZBIiCgV0b2tlbhgBIAEoCzITLmZlbmNlcG9zdC52MS5Ub2tlbhIjCgNob3cYAiABKA4yFi5mZW5jZXBvc3QudjEuRW5kZWRIb3ciCQoHVW5rbm93biI2CgxSZW5ld1JlcXVlc3QSJgoFaXRlbXMYASADKAsyFy5mZW5jZXBvc3QudjEuUmVuZXdJdGVtIl4KCVJlbmV3SXRlbRIQCghyZXNvdXJjZRgBIAEoCRIOCgZob2xkZXIYAiABKAkSDQoFdG9rZW4YAyABKAQSDgoGdHRsX21zGAQgASgEEhAKCGZpbmlzaGVkGAUgASgIImsKDVJlbmV3UmVzcG9uc2USLAoGaGVhZGVyGAEgASgLMhwuZmVuY2Vwb3N0LnYxLlJlc3BvbnNlSGVhZGVyEiwKCG91dGNvbWVzGAIgAygLMhouZmVuY2Vwb3N0LnYxLlJlbmV3T3V0Y29tZSKTAQoMUmVuZXdPdXRjb21lEigKB3JlbmV3ZWQYASABKAsyFS5mZW5jZXBvc3QudjEuUmVuZXdlZEgAEiQKBWVuZGVkGAIgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASKAoHdW5rbm93bhgDIAEoCzIVLmZlbmNlcG9zdC52MS5Vbmtub3duSABCCQoHb3V0Y29tZSIbCgdSZW5ld2VkEhAKCGxlYXNlX21zGAEgASgEIkEKDlJlbGVhc2VSZXF1ZXN0EhAKCHJlc291cmNlGAEgASgJEg4KBmhvbGRlchgCIAEoCRINCgV0b2tlbhgDIAEoBCLGAQoPUmVsZWFzZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIqCghyZWxlYXNlZBgCIAEoCzIWLmZlbmNlcG9zdC52MS5SZWxlYXNlZEgAEiQKBWVuZGVkGAMgASgLMhMuZmVuY2Vwb3N0LnYxLkVuZGVkSAASKAoHdW5rbm93bhgEIAEoCzIVLmZlbmNlcG9zdC52MS5Vbmtub3duSABCCQoHb3V0Y29tZSIKCghSZWxlYXNlZCKFAQoNUmVzdW1lUmVxdWVzdBIQCghyZXNvdXJjZRgBIAEoCRIOCgZob2xkZXIYAiABKAkSDQoFdG9rZW4YAyABKAQSDgoGaXNzdWVyGAQgASgJEg4KBnR0bF9tcxgFIAEoBBISCgpyZXF1ZXN0X2lkGAYgASgMEg8KB2F0dGVtcHQYByABKA0ixwEKDlJlc3VtZVJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIoCgdncmFudGVkGAIgASgLMhUuZmVuY2Vwb3N0LnYxLkdyYW50ZWRIABIuCgdyZWZ1c2VkGAMgASgLMhsuZmVuY2Vwb3N0LnYxLlRpY2tldFJlZnVzZWRIABIiCgRsZWZ0GAQgASgLMhIuZmVuY2Vwb3N0LnYxLkxlZnRIAEIJCgdvdXRjb21lIjQKDVRpY2tldFJlZnVzZWQSIwoDaG93GAEgASgOMhYuZmVuY2Vwb3N0LnYxLkVuZGVkSG93IkcKDkluc3BlY3RSZXF1ZXN0EhAKCHJlc291cmNlGAEgASgJEg4KBmhvbGRlchgCIAEoCRITCgthZnRlcl90b2tlbhgDIAEoBCKEAQoPSW5zcGVjdFJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIiCgVncmFudBgCIAEoCzITLmZlbmNlcG9zdC52MS5HcmFudBINCgVxdWV1ZRgDIAEoDRIQCghwb3NpdGlvbhgEIAEoDSL9AQoFR3JhbnQSEAoIcmVzb3VyY2UYASABKAkSDgoGaG9sZGVyGAIgASgJEiIKBXRva2VuGAMgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEg4KBnR0bF9tcxgEIAEoBBIUCgxyZW1haW5pbmdfbXMYBSABKAQSEAoIcmVuZXdhbHMYBiABKAQSGgoSZ3JhbnRlZF9hdF91bml4X21zGAcgASgEEhoKEmV4cGlyZXNfYXRfdW5peF9tcxgIIAEoBBIsCgpyZXZvY2F0aW9uGAkgASgLMhguZmVuY2Vwb3N0LnYxLlJldm9jYXRpb24SEAoIZmluaXNoZWQYCiABKAgiLgoKUmV2b2NhdGlvbhIOCgZyZWFzb24YASABKAkSEAoIb3BlcmF0b3IYAiABKAkiWQoLTGlzdFJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJEhMKC2FmdGVyX3Rva2VuGAQgASgEInoKDExpc3RSZXNwb25zZRIsCgZoZWFkZXIYASABKAsyHC5mZW5jZXBvc3QudjEuUmVzcG9uc2VIZWFkZXISIwoGZ3JhbnRzGAIgAygLMhMuZmVuY2Vwb3N0LnYxLkdyYW50EhcKD25leHRfcGFnZV90b2tlbhgDIAEoCSLcAgoPUGlwZWxpbmVSZXF1ZXN0EgoKAmlkGAEgASgEEhIKCnRpbWVvdXRfbXMYAiABKAQSLwoHYWNxdWlyZRgDIAEoCzIcLmZlbmNlcG9zdC52MS5BY3F1aXJlUmVxdWVzdEgAEisKBXJlbmV3GAQgASgLMhouZmVuY2Vwb3N0LnYxLlJlbmV3UmVxdWVzdEgAEi8KB3JlbGVhc2UYBSABKAsyHC5mZW5jZXBvc3QudjEuUmVsZWFzZVJlcXVlc3RIABIxCgh3aXRoZHJhdxgGIAEoCzIdLmZlbmNlcG9zdC52MS5XaXRoZHJhd1JlcXVlc3RIABIvCgdpbnNwZWN0GAcgASgLMhwuZmVuY2Vwb3N0LnYxLkluc3BlY3RSZXF1ZXN0SAASKQoEbGlzdBgIIAEoCzIZLmZlbmNlcG9zdC52MS5MaXN0UmVxdWVzdEgAQgsKCW9wZXJhdGlvbiL+AgoQUGlwZWxpbmVSZXNwb25zZRIKCgJpZBgBIAEoBBIwCgdhY3F1aXJlGAIgASgLMh0uZmVuY2Vwb3N0LnYxLkFjcXVpcmVSZXNwb25zZUgAEiwKBXJlbmV3GAMgASgLMhsuZmVuY2Vwb3N0LnYxLlJlbmV3UmVzcG9uc2VIABIwCgdyZWxlYXNlGAQgASgLMh0uZmVuY2Vwb3N0LnYxLlJlbGVhc2VSZXNwb25zZUgAEjIKCHdpdGhkcmF3GAUgASgLMh4uZmVuY2Vwb3N0LnYxLldpdGhkcmF3UmVzcG9uc2VIABIwCgdpbnNwZWN0GAYgASgLMh0uZmVuY2Vwb3N0LnYxLkluc3BlY3RSZXNwb25zZUgAEioKBGxpc3QYByABKAsyGi5mZW5jZXBvc3QudjEuTGlzdFJlc3BvbnNlSAASMAoHZmFpbHVyZRgIIAEoCzIdLmZlbmNlcG9zdC52MS5QaXBlbGluZUZhaWx1cmVIAEIICgZhbnN3ZXIiQQoPUGlwZWxpbmVGYWlsdXJlEgwKBGNvZGUYASABKAUSDwoHbWVzc2FnZRgCIAEoCRIPCgdkZXRhaWxzGAMgASgMIisKBkN1cnNvchISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWluZGV4GAIgASgEIqUBCgxXYXRjaFJlcXVlc3QSEgoIcmVzb3VyY2UYASABKAlIABIQCgZwcmVmaXgYAiABKAlIABIjCgVhZnRlchgDIAEoCzIULmZlbmNlcG9zdC52MS5DdXJzb3ISEAoIcmVuZXdhbHMYBCABKAgSEwoLcHJvZ3Jlc3NfbXMYBSABKA0SGwoTcGVuZGluZ19yZXZvY2F0aW9ucxgGIAEoCEIGCgR3aGF0Io0BCg1XYXRjaFJlc3BvbnNlEiwKBmhlYWRlchgBIAEoCzIcLmZlbmNlcG9zdC52MS5SZXNwb25zZUhlYWRlchIkCgZjdXJzb3IYAiABKAsyFC5mZW5jZXBvc3QudjEuQ3Vyc29yEigKBmV2ZW50cxgDIAMoCzIYLmZlbmNlcG9zdC52MS5XYXRjaEV2ZW50IuwBCgpXYXRjaEV2ZW50EioKBGtpbmQYASABKA4yHC5mZW5jZXBvc3QudjEuV2F0Y2hFdmVudEtpbmQSEAoIcmVzb3VyY2UYAiABKAkSDgoGaG9sZGVyGAMgASgJEiIKBXRva2VuGAQgASgLMhMuZmVuY2Vwb3N0LnYxLlRva2VuEhAKCGxlYXNlX21zGAUgASgEEhIKCmFmdGVyX3dhaXQYBiABKAgSEAoIcG9zaXRpb24YByABKA0SDgoGcmVhc29uGAggASgJEhIKCmF0X3VuaXhfbXMYCSABKAQSEAoIb3BlcmF0b3IYCiABKAkqhAEKB0xlZnRIb3cSGAoUTEVGVF9IT1dfVU5TUEVDSUZJRUQQABIWChJMRUZUX0hPV19XSVRIRFJBV04QARIXChNMRUZUX0hPV19XQUlURURfT1VUEAISFwoTTEVGVF9IT1dfU1VQRVJTRURFRBADEhUKEUxFRlRfSE9XX0RFVEFDSEVEEAQqhQEKCEVuZGVkSG93EhkKFUVOREVEX0hPV19VTlNQRUNJRklFRBAAEhYKEkVOREVEX0hPV19SRUxFQVNFRBABEhUKEUVOREVEX0hPV19FWFBJUkVEEAISFQoRRU5ERURfSE9XX1JFVk9LRUQQAxIYChRFTkRFRF9IT1dfU1VQRVJTRURFRBAEKrcDCg5XYXRjaEV2ZW50S2luZBIgChxXQVRDSF9FVkVOVF9LSU5EX1VOU1BFQ0lGSUVEEAASHAoYV0FUQ0hfRVZFTlRfS0lORF9HUkFOVEVEEAESHAoYV0FUQ0hfRVZFTlRfS0lORF9SRU5FV0VEEAISHQoZV0FUQ0hfRVZFTlRfS0lORF9SRUxFQVNFRBADEhwKGFdBVENIX0VWRU5UX0tJTkRfRVhQSVJFRBAEEhwKGFdBVENIX0VWRU5UX0tJTkRfUkVWT0tFRBAFEh8KG1dBVENIX0VWRU5UX0tJTkRfU1VQRVJTRURFRBAGEhsKF1dBVENIX0VWRU5UX0tJTkRfUVVFVUVEEAcSHgoaV0FUQ0hfRVZFTlRfS0lORF9XSVRIRFJBV04QCBIfChtXQVRDSF9FVkVOVF9LSU5EX1dBSVRFRF9PVVQQCRIlCiFXQVRDSF9FVkVOVF9LSU5EX1BMQUNFX1NVUEVSU0VERUQQChIdChlXQVRDSF9FVkVOVF9LSU5EX0RFVEFDSEVEEAsSJwojV0FUQ0hfRVZFTlRfS0lORF9SRVZPQ0FUSU9OX1BFTkRJTkcQDDK/BAoGSXNzdWVyEkYKB0FjcXVpcmUSHC5mZW5jZXBvc3QudjEuQWNxdWlyZVJlcXVlc3QaHS5mZW5jZXBvc3QudjEuQWNxdWlyZVJlc3BvbnNlEkkKCFdpdGhkcmF3Eh0uZmVuY2Vwb3N0LnYxLldpdGhkcmF3UmVxdWVzdBoeLmZlbmNlcG9zdC52MS5XaXRoZHJhd1Jlc3BvbnNlEkAKBVJlbmV3EhouZmVuY2Vwb3N0LnYxLlJlbmV3UmVxdWVzdBobLmZlbmNlcG9zdC52MS5SZW5ld1Jlc3BvbnNlEkYKB1JlbGVhc2USHC5mZW5jZXBvc3QudjEuUmVsZWFzZVJlcXVlc3QaHS5mZW5jZXBvc3QudjEuUmVsZWFzZVJlc3BvbnNlEkYKB0luc3BlY3QSHC5mZW5jZXBvc3QudjEuSW5zcGVjdFJlcXVlc3QaHS5mZW5jZXBvc3QudjEuSW5zcGVjdFJlc3BvbnNlEj0KBExpc3QSGS5mZW5jZXBvc3QudjEuTGlzdFJlcXVlc3QaGi5mZW5jZXBvc3QudjEuTGlzdFJlc3BvbnNlEk0KCFBpcGVsaW5lEh0uZmVuY2Vwb3N0LnYxLlBpcGVsaW5lUmVxdWVzdBoeLmZlbmNlcG9zdC52MS5QaXBlbGluZVJlc3BvbnNlKAEwARJCCgVXYXRjaBIaLmZlbmNlcG9zdC52MS5XYXRjaFJlcXVlc3QaGy5mZW5jZXBvc3QudjEuV2F0Y2hSZXNwb25zZTABMk4KB1RpY2tldHMSQwoGUmVzdW1lEhsuZmVuY2Vwb3N0LnYxLlJlc3VtZVJlcXVlc3QaHC5mZW5jZXBvc3QudjEuUmVzdW1lUmVzcG9uc2VCGloYZmVuY2Vwb3N0L3YxO2ZlbmNlcG9zdHYxYgZwcm90bzM");
 
 /**
  * Part of every response.
@@ -679,6 +679,14 @@ export type RenewItem = Message<"fencepost.v1.RenewItem"> & {
    * @generated from field: uint64 ttl_ms = 4;
    */
   ttlMs: bigint;
+
+  /**
+   * The work has ended for good, and the lease only keeps it from running again too soon: a minimum hold. A
+   * revocation then ends the grant at once, also one that is pending. A cluster that is not finalized ignores this.
+   *
+   * @generated from field: bool finished = 5;
+   */
+  finished: boolean;
 };
 
 /**
@@ -1111,6 +1119,20 @@ export type Grant = Message<"fencepost.v1.Grant"> & {
    * @generated from field: uint64 expires_at_unix_ms = 8;
    */
   expiresAtUnixMs: bigint;
+
+  /**
+   * Set while a revocation is pending: the grant ends when its holder releases it, or with its lease.
+   *
+   * @generated from field: fencepost.v1.Revocation revocation = 9;
+   */
+  revocation?: Revocation;
+
+  /**
+   * The work has ended, and only a minimum hold remains: see RenewItem.finished.
+   *
+   * @generated from field: bool finished = 10;
+   */
+  finished: boolean;
 };
 
 /**
@@ -1119,6 +1141,34 @@ export type Grant = Message<"fencepost.v1.Grant"> & {
  */
 export const GrantSchema: GenMessage<Grant> = /*@__PURE__*/
   messageDesc(file_fencepost_v1_issuer, 28);
+
+/**
+ * Who has revoked a grant, and why.
+ *
+ * @generated from message fencepost.v1.Revocation
+ */
+export type Revocation = Message<"fencepost.v1.Revocation"> & {
+  /**
+   * Empty if none was given.
+   *
+   * @generated from field: string reason = 1;
+   */
+  reason: string;
+
+  /**
+   * The operator's name in the access file. Empty without access control.
+   *
+   * @generated from field: string operator = 2;
+   */
+  operator: string;
+};
+
+/**
+ * Describes the message fencepost.v1.Revocation.
+ * Use `create(RevocationSchema)` to create a new message.
+ */
+export const RevocationSchema: GenMessage<Revocation> = /*@__PURE__*/
+  messageDesc(file_fencepost_v1_issuer, 29);
 
 /**
  * @generated from message fencepost.v1.ListRequest
@@ -1158,7 +1208,7 @@ export type ListRequest = Message<"fencepost.v1.ListRequest"> & {
  * Use `create(ListRequestSchema)` to create a new message.
  */
 export const ListRequestSchema: GenMessage<ListRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 29);
+  messageDesc(file_fencepost_v1_issuer, 30);
 
 /**
  * @generated from message fencepost.v1.ListResponse
@@ -1187,7 +1237,7 @@ export type ListResponse = Message<"fencepost.v1.ListResponse"> & {
  * Use `create(ListResponseSchema)` to create a new message.
  */
 export const ListResponseSchema: GenMessage<ListResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 30);
+  messageDesc(file_fencepost_v1_issuer, 31);
 
 /**
  * One operation on a Pipeline.
@@ -1256,7 +1306,7 @@ export type PipelineRequest = Message<"fencepost.v1.PipelineRequest"> & {
  * Use `create(PipelineRequestSchema)` to create a new message.
  */
 export const PipelineRequestSchema: GenMessage<PipelineRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 31);
+  messageDesc(file_fencepost_v1_issuer, 32);
 
 /**
  * @generated from message fencepost.v1.PipelineResponse
@@ -1322,7 +1372,7 @@ export type PipelineResponse = Message<"fencepost.v1.PipelineResponse"> & {
  * Use `create(PipelineResponseSchema)` to create a new message.
  */
 export const PipelineResponseSchema: GenMessage<PipelineResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 32);
+  messageDesc(file_fencepost_v1_issuer, 33);
 
 /**
  * The status that a separate call would have returned.
@@ -1355,7 +1405,7 @@ export type PipelineFailure = Message<"fencepost.v1.PipelineFailure"> & {
  * Use `create(PipelineFailureSchema)` to create a new message.
  */
 export const PipelineFailureSchema: GenMessage<PipelineFailure> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 33);
+  messageDesc(file_fencepost_v1_issuer, 34);
 
 /**
  * A position in the event history of one cluster: everything up to this log index.
@@ -1379,7 +1429,7 @@ export type Cursor = Message<"fencepost.v1.Cursor"> & {
  * Use `create(CursorSchema)` to create a new message.
  */
 export const CursorSchema: GenMessage<Cursor> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 34);
+  messageDesc(file_fencepost_v1_issuer, 35);
 
 /**
  * @generated from message fencepost.v1.WatchRequest
@@ -1427,6 +1477,13 @@ export type WatchRequest = Message<"fencepost.v1.WatchRequest"> & {
    * @generated from field: uint32 progress_ms = 5;
    */
   progressMs: number;
+
+  /**
+   * Whether to include the events REVOCATION_PENDING.
+   *
+   * @generated from field: bool pending_revocations = 6;
+   */
+  pendingRevocations: boolean;
 };
 
 /**
@@ -1434,7 +1491,7 @@ export type WatchRequest = Message<"fencepost.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 35);
+  messageDesc(file_fencepost_v1_issuer, 36);
 
 /**
  * @generated from message fencepost.v1.WatchResponse
@@ -1465,7 +1522,7 @@ export type WatchResponse = Message<"fencepost.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 36);
+  messageDesc(file_fencepost_v1_issuer, 37);
 
 /**
  * @generated from message fencepost.v1.WatchEvent
@@ -1515,7 +1572,7 @@ export type WatchEvent = Message<"fencepost.v1.WatchEvent"> & {
   position: number;
 
   /**
-   * REVOKED: the operator's reason, if given.
+   * REVOKED, REVOCATION_PENDING: the operator's reason, if given.
    *
    * @generated from field: string reason = 8;
    */
@@ -1527,6 +1584,13 @@ export type WatchEvent = Message<"fencepost.v1.WatchEvent"> & {
    * @generated from field: uint64 at_unix_ms = 9;
    */
   atUnixMs: bigint;
+
+  /**
+   * REVOKED, REVOCATION_PENDING: as in Revocation.
+   *
+   * @generated from field: string operator = 10;
+   */
+  operator: string;
 };
 
 /**
@@ -1534,7 +1598,7 @@ export type WatchEvent = Message<"fencepost.v1.WatchEvent"> & {
  * Use `create(WatchEventSchema)` to create a new message.
  */
 export const WatchEventSchema: GenMessage<WatchEvent> = /*@__PURE__*/
-  messageDesc(file_fencepost_v1_issuer, 37);
+  messageDesc(file_fencepost_v1_issuer, 38);
 
 /**
  * How a waiter left the queue without a grant.
@@ -1697,6 +1761,13 @@ export enum WatchEventKind {
    * @generated from enum value: WATCH_EVENT_KIND_DETACHED = 11;
    */
   DETACHED = 11,
+
+  /**
+   * The holder must stop. Its grant is live until REVOKED follows. Only if WatchRequest.pending_revocations is set.
+   *
+   * @generated from enum value: WATCH_EVENT_KIND_REVOCATION_PENDING = 12;
+   */
+  REVOCATION_PENDING = 12,
 }
 
 /**
@@ -1716,7 +1787,8 @@ export const Issuer: GenService<{
    * Acquires a resource. It is granted if it is free, or if the same holder has it; the holder's earlier
    * grant is then superseded and the new token is higher. Otherwise a request without a wait is answered with
    * `held` and changes nothing. A request with a wait joins the resource's queue, first come, first served;
-   * the response comes when it is granted or its wait ends.
+   * the response comes when it is granted or its wait ends. A grant with a pending revocation counts as that of
+   * another holder.
    *
    * A waiter keeps its position only while a call for it is open at some node. After a lost connection,
    * immediately send the same request id to any node, with a higher attempt and the same wait. The position
@@ -1752,6 +1824,9 @@ export const Issuer: GenService<{
    * others. A holder should renew every third of the TTL. If an item raises its TTL above the limit of the
    * caller, the others are renewed, and then the call fails with INVALID_FIELD.
    *
+   * After `ended` with REVOKED, the grant may keep its resource until its lease ends. Stop the work, and then send
+   * Release, so that the next holder can begin.
+   *
    * @generated from rpc fencepost.v1.Issuer.Renew
    */
   renew: {
@@ -1760,7 +1835,8 @@ export const Issuer: GenService<{
     output: typeof RenewResponseSchema;
   },
   /**
-   * Releases a grant. It may be repeated: the outcome is `released` again.
+   * Releases a grant. It may be repeated: the outcome is `released` again. It also ends a grant with a pending
+   * revocation; the outcome is then `ended` with REVOKED.
    *
    * @generated from rpc fencepost.v1.Issuer.Release
    */

@@ -182,6 +182,9 @@ final class Acquisition {
           || (isResume && !outcome.hasRenewed())
           || outcome.hasUnknown()
           || !header.getClusterId().equals(calls.cluster.id())) {
+        if (endedHow == EndedHow.ENDED_HOW_REVOKED) {
+          giveUp(); // The grant may wait for its release.
+        }
         call = null;
         return Optional.empty();
       }

@@ -7,6 +7,7 @@ import fencepost.v1.IssuerOuterClass.Ended;
 import fencepost.v1.IssuerOuterClass.EndedHow;
 import fencepost.v1.IssuerOuterClass.Grant;
 import fencepost.v1.IssuerOuterClass.WatchEvent;
+import fencepost.v1.IssuerOuterClass.WatchEventKind;
 import fencepost.v1.IssuerOuterClass.WatchResponse;
 import java.util.ArrayList;
 import java.util.Map;
@@ -154,7 +155,11 @@ final class EarlierGrants {
     var ended = new ArrayList<Long>();
     for (WatchEvent event : message.getEventsList()) {
       EndedHow how = PrefixWatch.ENDINGS.get(event.getKind());
-      if (how != null && event.getToken().getValue() == lease.token()) {
+      boolean isOwn = event.getToken().getValue() == lease.token();
+      // An earlier holder may still work while its revocation is pending.
+      if (isOwn && event.getKind() == WatchEventKind.WATCH_EVENT_KIND_REVOCATION_PENDING) {
+        lease.lose(Loss.REVOKED);
+      } else if (isOwn && how != null) {
         lease.lose(Loss.of(Ended.newBuilder().setHow(how).build()));
       } else if (how != null) {
         ended.add(event.getToken().getValue());

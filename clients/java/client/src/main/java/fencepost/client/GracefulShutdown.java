@@ -24,7 +24,7 @@ public final class GracefulShutdown implements AutoCloseable {
    * hold its lock until you stop it.
    */
   public void awaitJobs() {
-    Threads.await(() -> end.hasPassed() || client.renewer.findHeld(Lease::hasMaximum).isEmpty());
+    Threads.await(() -> end.hasPassed() || !client.renewer.hasWork(Lease::hasMaximum));
     if (calls.events != null) {
       calls.events.flush();
     }

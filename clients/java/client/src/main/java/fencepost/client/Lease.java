@@ -108,6 +108,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** Whether the renewals continue after the loss, because a closing client waits for the work. */
   private transient boolean isStopping;
 
+  /** Also true if the lease was lost for another reason before. */
+  private transient boolean isRevoked;
+
   /** Whether a closed client has left the lock to expire. */
   private transient boolean isAbandoned;
 
@@ -385,8 +388,17 @@ public final class Lease implements AutoCloseable, FencingTokens {
   boolean isInUse() {
     synchronized (state) {
       boolean awaitsRelease = !closed && job == null && limit.remainingMs() <= 0;
-      return (isRenewed() && !awaitsTurn) || awaitsRelease || detachment == Detachment.RUNNING;
+      return protectsWork() || awaitsRelease || detachment == Detachment.RUNNING;
     }
+  }
+
+  /** A revoked lease counts until its deadline, because the next holder may wait for its release. */
+  private boolean protectsWork() {
+    return !awaitsTurn && (isRenewed() || (isRevoked && isOpenAndInTime()));
+  }
+
+  private boolean isOpenAndInTime() {
+    return !closed && validity.safeMs() > 0 && limit.remainingMs() > 0;
   }
 
   /**
@@ -513,7 +525,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
     synchronized (state) {
       emitEnd();
       if (job == null && detachment != Detachment.DONE) {
-        job = cleanup.add(CleanupJob.release(grant, keepUntil, cleanupMs));
+        // The work may still run unless its holder has closed the lease.
+        RenewItem item = grant.toBuilder().setFinished(closed).build();
+        job = cleanup.add(CleanupJob.release(item, isRevoked ? NO_MINIMUM : keepUntil, cleanupMs));
       }
       leaveRenewer();
       return job;
@@ -583,8 +597,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
    */
   boolean isRenewed() {
     synchronized (state) {
-      return isHeld()
-          || (isStopping && !closed && validity.safeMs() > 0 && limit.remainingMs() > 0);
+      return isHeld() || (isStopping && isOpenAndInTime());
     }
   }
 
@@ -681,7 +694,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
         giveUp();
         return;
       }
-      if (isRenewed() && !awaitsTurn) {
+      if (protectsWork()) {
         calls.warnings.add(
             "the holder of " + resource + " has outlasted the shutdown; its lock will expire");
       }
@@ -701,6 +714,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
   void lose(Loss cause) {
     synchronized (state) {
       isStopping = false;
+      isRevoked |= cause == Loss.REVOKED;
       if (!closed && loss == null) {
         loss = cause;
         renewer.wake(); // for the notices

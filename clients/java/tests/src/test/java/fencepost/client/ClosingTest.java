@@ -93,8 +93,23 @@ class ClosingTest {
   }
 
   @Test
-  void doesNotWaitForALostLease() throws Exception {
+  void waitsForRevokedWorkAndThenReleasesDespiteTheMinimum() throws Exception {
+    Lease revoked = client.hold("r", HOUR.withAtLeast(Duration.ofMinutes(5)));
+    revoked.lose(Loss.REVOKED);
+    Lease other = client.hold("other", HOUR);
+    var closed = beginClosing(client, other);
+    assertThrows(LeaseLostException.class, other::close);
+    assertTrue(revoked.isInUse() && cluster.isLocked("r"));
+    assertFalse(closed.isDone());
+    assertThrows(LeaseLostException.class, revoked::close);
+    closed.get();
+    assertFalse(cluster.isLocked("r"));
+  }
+
+  @Test
+  void doesNotWaitForARevokedLeaseAfterItsDeadline() throws Exception {
     client.hold("r", HOUR).lose(Loss.REVOKED);
+    cluster.advanceMinutes(60);
     CompletableFuture.runAsync(client::close).get();
     assertEquals(List.of(), cluster.requests(ReleaseRequest.class));
   }

@@ -40,6 +40,17 @@ class GracefulShutdownTest {
   }
 
   @Test
+  void revokedJobIsAwaited() throws Exception {
+    client.hold("job", HOUR.withAtMost(Duration.ofHours(1))).lose(Loss.REVOKED);
+    Deadline end = Deadline.after(200);
+    GracefulShutdown shutdown = client.beginShutdown(Duration.ofMillis(250));
+    shutdown.awaitJobs();
+    assertTrue(end.hasPassed());
+    shutdown.close();
+    assertTrue(cluster.isLocked("job"));
+  }
+
+  @Test
   void leasesLastUntilTheClientClosesAndThenExpire() throws Exception {
     Lease running = client.hold("running", HOUR);
     Lease stopping = client.hold("stopping", HOUR);

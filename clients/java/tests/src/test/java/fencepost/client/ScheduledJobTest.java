@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import fencepost.guard.InvalidArgumentException;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
+import fencepost.v1.IssuerOuterClass.RenewRequest;
 import java.time.Duration;
 import java.time.InstantSource;
 import java.util.List;
@@ -118,6 +119,15 @@ class ScheduledJobTest {
     eventually(() -> !hung.isInUse());
     assertThrows(LeaseLostException.class, hung::close);
     assertEquals(keep, cluster.isLocked("hung"));
+  }
+
+  @Test
+  void lastRenewalIsFinishedOnlyAfterTheWork() throws Exception {
+    client.hold("returned", JOB).close();
+    client.hold("hung", JOB.withKeepAfterFailure(true)).moveAtMost(Duration.ZERO);
+    eventually(() -> cluster.requests(RenewRequest.class).size() == 2);
+    var sent = cluster.requests(RenewRequest.class).stream();
+    assertEquals(List.of(true, false), sent.map(it -> it.getItems(0).getFinished()).toList());
   }
 
   @Test

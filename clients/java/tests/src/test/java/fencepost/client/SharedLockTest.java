@@ -3,6 +3,7 @@ package fencepost.client;
 import static fencepost.client.FakeCluster.eventually;
 import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_EXPIRED;
 import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_RELEASED;
+import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_REVOCATION_PENDING;
 import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_REVOKED;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -300,6 +301,17 @@ class SharedLockTest {
   void ownEndInTheSameMessageIsALoss() throws Exception {
     startWaiter();
     send(events(WATCH_EVENT_KIND_REVOKED, SLOT, EXCLUSIVE));
+    assertEquals(Reason.REVOKED, failure(LeaseLostException.class).reason());
+  }
+
+  @Test
+  void pendingRevocationEndsOnlyTheOwnGrant() throws Exception {
+    startWaiter();
+    assertTrue(cluster.requests(WatchRequest.class).get(0).getPendingRevocations());
+    send(events(WATCH_EVENT_KIND_REVOCATION_PENDING, SLOT));
+    awaitLists(1);
+    assertFalse(waiter.isDone());
+    send(events(WATCH_EVENT_KIND_REVOCATION_PENDING, EXCLUSIVE));
     assertEquals(Reason.REVOKED, failure(LeaseLostException.class).reason());
   }
 

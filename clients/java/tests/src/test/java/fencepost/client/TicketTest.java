@@ -213,6 +213,10 @@ class TicketTest {
           reason, assertThrows(TicketRefusedException.class, () -> remote.resume(ticket)).reason());
       assertEquals(List.of(), nodes.requests(AcquireRequest.class));
     }
+    // Only the revoked grant may still be live.
+    remote.close();
+    var releases = nodes.requests(ReleaseRequest.class).stream();
+    assertEquals(List.of("REVOKED"), releases.map(ReleaseRequest::getResource).toList());
   }
 
   @Test
