@@ -209,7 +209,8 @@ class Service(ExitStack):
     def revoke(self) -> bool:
         """Returns whether there was a grant to revoke."""
         token = self.inspect().token
-        command = [self._cluster.binary, "revoke", self._name, str(token), "--endpoints", ",".join(self._cluster.endpoints)]
+        endpoints = ",".join(self._cluster.endpoints)
+        command = [self._cluster.binary, "revoke", "--now", self._name, str(token), "--endpoints", endpoints]
         return token is not None and subprocess.run(command, capture_output=True).returncode == 0
 
     def changes(self) -> list[Change]:

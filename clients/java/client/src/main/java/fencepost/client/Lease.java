@@ -392,7 +392,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
     }
   }
 
-  /** A revoked lease counts until its deadline, because the next holder may wait for its release. */
+  /**
+   * A revoked lease counts until its deadline, because the next holder may wait for its release.
+   */
   private boolean protectsWork() {
     return !awaitsTurn && (isRenewed() || (isRevoked && isOpenAndInTime()));
   }

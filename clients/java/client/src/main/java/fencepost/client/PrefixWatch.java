@@ -44,7 +44,8 @@ final class PrefixWatch implements AutoCloseable {
       Runnable onEnd) {
     var cursor =
         Cursor.newBuilder().setClusterId(read.getClusterId()).setIndex(read.getAppliedIndex());
-    var request = WatchRequest.newBuilder().setPrefix(prefix).setAfter(cursor).setPendingRevocations(true);
+    var request =
+        WatchRequest.newBuilder().setPrefix(prefix).setAfter(cursor).setPendingRevocations(true);
     if (!calls.watchPermits.tryAcquire()) {
       call = CompletableFuture.completedFuture(null);
       return;

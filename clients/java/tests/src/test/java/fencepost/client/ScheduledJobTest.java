@@ -80,7 +80,7 @@ class ScheduledJobTest {
   @Test
   void lostLeaseKeepsItsMinimum() throws Exception {
     Lease lease = client.hold("r", JOB);
-    lease.lose(Loss.REVOKED);
+    lease.lose(Loss.notRenewed(null, 0, lease.ttlMs));
     lease.markFailed();
     assertThrows(LeaseLostException.class, lease::close);
     assertTrue(cluster.isLocked("r"));
