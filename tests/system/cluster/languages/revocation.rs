@@ -56,6 +56,7 @@ async fn start(Fixture { driver, .. }: &Fixture, op: &str, mut fields: Value) ->
         return (id, resource);
     }
     fields["ttl_ms"] = json!(TTL.as_millis());
+    fields["wait_ms"] = Value::Null; // An election takes none.
     let (id, mut resources) = hold(driver, op, fields).await;
     (id, resources.pop().unwrap())
 }
