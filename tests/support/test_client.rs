@@ -253,11 +253,11 @@ impl TestClient {
             u64::try_from(ttl.as_millis()).unwrap()
         };
         let item = RenewItem {
-            finished: false,
             resource,
             holder,
             token,
             ttl_ms,
+            finished: false,
         };
         let items = vec![item.clone()];
         let call = self.open_call(RenewRequest { items });

@@ -104,6 +104,7 @@ fn ordinary_renewals_still_wait_for_the_previous_batch() {
             holder: grant.holder,
             token: grant.token.unwrap().value,
             ttl_ms: 0,
+            finished: false,
         };
         let delays = followers.map(|host| Delayed(host, ROUND_TRIP));
         let _far = script.control.impose(delays);

@@ -19,6 +19,7 @@ mod no_lost_grant;
 pub mod protocol;
 mod recovery;
 mod resumed_once;
+mod revoked;
 mod sometimes;
 mod timeline;
 mod token_rt;
@@ -36,7 +37,7 @@ use crate::history::{
 
 pub type Check = fn(&RunHistory) -> CheckResult;
 
-pub const CHECKS: [(&str, Check); 15] = [
+pub const CHECKS: [(&str, Check); 16] = [
     ("TOKEN-RT", token_rt::check),
     ("TOKEN-UNIQ", token_uniq::check),
     ("LIN", lin::check),
@@ -48,6 +49,7 @@ pub const CHECKS: [(&str, Check); 15] = [
     ("FIFO", fifo::check),
     ("HONEST", honest::check),
     ("RESUMED-ONCE", resumed_once::check),
+    ("REVOKED", revoked::check),
     ("HASH", hash::check),
     ("WATCH", watch::check),
     ("RECOVERY", recovery::check),

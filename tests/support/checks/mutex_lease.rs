@@ -3,8 +3,8 @@
 //!
 //! A lease is valid until the latest of these times plus the TTL: the invocation of the acquire, and the
 //! invocation of each acknowledged renewal. A renewal counts even if its response arrived after the next grant,
-//! because the lease was live when the renewal was applied. The invocation of a release or revocation ends the
-//! lease earlier.
+//! because the lease was live when the renewal was applied. The invocation of a release or of `Revoke` ends the
+//! lease earlier, but that of `BeginRevocation` does not.
 //!
 //! The check goes through the grants of a resource in token order. Between a grant and the next one to the same
 //! holder, no grant may complete before the lease ends. A monotonic stack finds the earliest completion with one
@@ -16,8 +16,7 @@ use super::{CheckResult, Grant, RunHistory};
 use crate::history::{Invocation, Outcome, Timestamp, applied::LoggedExpiry};
 
 pub(super) fn check(history: &RunHistory) -> CheckResult {
-    let renewed = renewed_until(history);
-    let released_at = earliest_end(history);
+    let valid_until = valid_until(history);
     let mut by_resource: BTreeMap<&str, Vec<&Grant>> = BTreeMap::new();
     for grant in &history.grants {
         by_resource.entry(&grant.resource).or_default().push(grant);
@@ -25,24 +24,25 @@ pub(super) fn check(history: &RunHistory) -> CheckResult {
     let mut violations = Vec::new();
     for grants in by_resource.values_mut() {
         grants.sort_by_key(|grant| grant.token);
-        violations.extend(overlaps(grants, |grant| {
-            let own = grant
-                .invoked_at
-                .zip(grant.known_lease)
-                .map(|(invoked_at, ttl)| invoked_at + ttl);
-            let deadline = own.max(renewed.get(&grant.token).copied())?;
-            Some(
-                released_at
-                    .get(&grant.token)
-                    .map_or(deadline, |end| deadline.min(*end)),
-            )
-        }));
+        violations.extend(overlaps(grants, &valid_until));
     }
     violations.extend(expiries_missing_renewals(history));
     CheckResult::new(
         history.grants.len() + history.applied.expiries.len(),
         violations,
     )
+}
+
+/// Returns a function that says until when the holder of a grant may work, if the holder knows that.
+pub(super) fn valid_until(history: &RunHistory) -> impl Fn(&Grant) -> Option<Timestamp> {
+    let (renewed, released_at) = (renewed_until(history), earliest_end(history));
+    move |grant| {
+        let own = grant.invoked_at.zip(grant.known_lease);
+        let own = own.map(|(invoked_at, ttl)| invoked_at + ttl);
+        let deadline = own.max(renewed.get(&grant.token).copied())?;
+        let released_at = released_at.get(&grant.token);
+        Some(released_at.map_or(deadline, |end| deadline.min(*end)))
+    }
 }
 
 /// The latest time until which a lease is valid, by token, from renewals and from lease checks.

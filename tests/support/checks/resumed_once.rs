@@ -2,8 +2,8 @@
 //!
 //! - Its token is higher than the ticket's, the ticket had not ended before its call, and its entry removes no waiter. FIFO
 //!   checks the order of the waiters.
-//! - A refusal is true: the ticket had ended in the way that it names. If the request itself had a grant, the same holds for
-//!   that one. A refusal is also final: no later entry grants a request for this ticket.
+//! - A refusal is true: the ticket had ended in the way that it names, or its revocation was pending. If the request itself
+//!   had a grant, the same holds for that one. A refusal is also final: no later entry grants a request for this ticket.
 //!
 //! No run lasts long enough between the end of a ticket and its last resume for the cluster to forget how it ended.
 
@@ -106,13 +106,15 @@ fn judge_refusal(
     let own = grants
         .iter()
         .find(|grant| grant.op.request_id() == op.request_id());
-    let end = history
-        .applied
-        .ends
-        .get(&own.map_or(ticket, |own| own.token));
+    let token = own.map_or(ticket, |own| own.token);
+    let log = &history.applied;
+    let pending = log.pending_revocations.get(&token);
+    let end = pending
+        .map(|index| (EndReason::Revoked, *index))
+        .or(log.ends.get(&token).copied());
     match end.filter(|(_, index)| *index <= applied) {
         None => Some("was refused while its grant was live"),
-        Some((reason, _)) => (how != Some(*reason)).then_some("was refused with a wrong cause"),
+        Some((reason, _)) => (how != Some(reason)).then_some("was refused with a wrong cause"),
     }
 }
 

@@ -73,6 +73,7 @@ fn check_message(
     let is_watched = |event: &&ObservedEvent| {
         event.resource.starts_with(&watch.prefix)
             && (watch.includes_renewals || event.kind != "renewed")
+            && (watch.includes_pending_revocations || event.kind != "revocation_pending")
     };
     let mut expected = events.range((
         Bound::Excluded(last_cursor),

@@ -56,6 +56,8 @@ pub struct AppliedLog {
     pub renewals: HashMap<u64, Vec<LoggedRenewal>>,
     /// The end of each token's grant, with the index of the entry.
     pub ends: HashMap<u64, (EndReason, u64)>,
+    /// By token: the entry that has begun a revocation, which then waited for the holder.
+    pub pending_revocations: HashMap<u64, u64>,
     /// The number of effective releases by token.
     pub releases: HashMap<u64, u64>,
     /// The number of grants that ended because their holder acquired the resource again.
@@ -123,21 +125,32 @@ impl AppliedLog {
                 *self.releases.entry(token).or_default() += 1;
                 self.ends.insert(token, (EndReason::Released, index));
             }
+            "revocation_pending" => {
+                self.pending_revocations.insert(token, index);
+            }
             "revoked" => {
+                // A pending revocation ends with the lease at the latest.
+                if line.command.op == "expire" {
+                    self.add_expiry(line, token);
+                }
                 self.ends.insert(token, (EndReason::Revoked, index));
             }
             "expired" => {
-                let applied = self.renewals.get(&token).map_or(0, Vec::len);
-                self.expiries.push(LoggedExpiry {
-                    token,
-                    index,
-                    renewals_seen: line.renewals_of(token),
-                    renewals_applied: applied as u64,
-                });
+                self.add_expiry(line, token);
                 self.ends.insert(token, (EndReason::Expired, index));
             }
             _ => {}
         }
+    }
+
+    fn add_expiry(&mut self, line: &AuditLine, token: u64) {
+        let applied = self.renewals.get(&token).map_or(0, Vec::len);
+        self.expiries.push(LoggedExpiry {
+            token,
+            index: line.index,
+            renewals_seen: line.renewals_of(token),
+            renewals_applied: applied as u64,
+        });
     }
 }
 

@@ -79,6 +79,7 @@ unary_methods! {
     HighWater(HighWaterRequest) -> HighWaterResponse,
     Report(ReportRequest) -> ReportResponse,
     Revoke(RevokeRequest) -> RevokeResponse,
+    BeginRevocation(BeginRevocationRequest) -> BeginRevocationResponse,
     RaiseFloor(RaiseFloorRequest) -> RaiseFloorResponse,
     Status(StatusRequest) -> StatusResponse,
 }

@@ -11,6 +11,7 @@ pub struct WatchRecord {
     /// The watch covers resources with this prefix.
     pub prefix: String,
     pub includes_renewals: bool,
+    pub includes_pending_revocations: bool,
     /// The watch starts after this index.
     pub start_index: u64,
     pub messages: Vec<WatchMessage>,
@@ -67,7 +68,7 @@ impl ObservedEvent {
             "granted" => ("granted".to_owned(), event.lease_ms),
             "renewed" => ("renewed".to_owned(), event.ttl_ms),
             "left" => (format!("left: {}", event.how), 0),
-            "queued" | "released" | "expired" | "revoked" | "superseded" => {
+            "queued" | "released" | "expired" | "revocation_pending" | "revoked" | "superseded" => {
                 (event.event.clone(), 0)
             }
             _ => return None,

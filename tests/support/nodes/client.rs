@@ -3,7 +3,8 @@
 use std::{net::SocketAddr, time::Duration};
 
 use fencepost_proto::v1::{
-    AcquireRequest, AcquireResponse, AdmitRequest, AdmitResponse, InspectRequest, InspectResponse,
+    AcquireRequest, AcquireResponse, AdmitRequest, AdmitResponse, BeginRevocationRequest,
+    BeginRevocationResponse, FinalizeRequest, FinalizeResponse, InspectRequest, InspectResponse,
     ListRequest, ListResponse, ReleaseRequest, ReleaseResponse, RenewItem, RenewRequest,
     RenewResponse, ResumeRequest, ResumeResponse, RevokeRequest, RevokeResponse, StatusRequest,
     StatusResponse, TransferLeaderRequest, WatchRequest, WatchResponse, WithdrawRequest,
@@ -136,6 +137,31 @@ impl NodeClient {
         let mut cluster = ClusterClient::new(self.channel.clone());
         self.call(message, async |request| cluster.revoke(request).await)
             .await
+    }
+
+    pub async fn begin_revocation(
+        &self,
+        resource: &str,
+        token: u64,
+    ) -> Result<BeginRevocationResponse, Status> {
+        let mut cluster = ClusterClient::new(self.channel.clone());
+        let message = BeginRevocationRequest {
+            resource: resource.into(),
+            token,
+            reason: "test".into(),
+        };
+        self.call(message, async |request| {
+            cluster.begin_revocation(request).await
+        })
+        .await
+    }
+
+    pub async fn finalize(&self) -> Result<FinalizeResponse, Status> {
+        let mut cluster = ClusterClient::new(self.channel.clone());
+        self.call(FinalizeRequest {}, async |request| {
+            cluster.finalize(request).await
+        })
+        .await
     }
 
     /// Transfers the leadership from this node to another.

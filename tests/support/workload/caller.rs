@@ -106,6 +106,7 @@ impl Caller {
             Request::HighWater(message) => send!(GuardClient.high_water(message)),
             Request::Report(message) => send!(GuardClient.report(message)),
             Request::Revoke(message) => send!(ClusterClient.revoke(message)),
+            Request::BeginRevocation(message) => send!(ClusterClient.begin_revocation(message)),
             Request::RaiseFloor(message) => send!(ClusterClient.raise_floor(message)),
             Request::Status(message) => send!(ClusterClient.status(message)),
             Request::Watch(_) => unreachable!("a watch is not a unary call"),

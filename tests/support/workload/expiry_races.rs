@@ -73,11 +73,11 @@ fn renew_item(resource: &str, response: Response) -> Option<v1::RenewItem> {
         return None;
     };
     Some(v1::RenewItem {
-        finished: false,
         resource: resource.into(),
         holder: "holder".into(),
         token: granted.token?.value,
         ttl_ms: 0,
+        finished: false,
     })
 }
 

@@ -177,10 +177,10 @@ impl Inspector {
             }
         }
         Request::Watch(v1::WatchRequest {
-            pending_revocations: false,
             what: Some(what),
             after,
             renewals: self.rng.percent(50),
+            pending_revocations: self.rng.percent(50),
             progress_ms: *self.rng.pick(&[0, 100]),
         })
     }

@@ -95,7 +95,7 @@ impl LibraryClient {
     }
 
     /// Records the lease several times per TTL, for a random time or until it is lost.
-    async fn check_lease(&mut self, held: &HeldLock, state: &RunState) {
+    pub(super) async fn check_lease(&mut self, held: &HeldLock, state: &RunState) {
         for _ in 0..self.rng.below(60) {
             record_lease_check(&self.recorder, self.id, held);
             tokio::select! {
@@ -110,17 +110,24 @@ impl LibraryClient {
         }
     }
 
+    /// Drops the handle, so that the library releases the lock in the background. The outcome stays unknown.
+    pub(super) fn abandon(&self, held: HeldLock) {
+        let token = held.token().value().get();
+        let release = Invocation::Release { token };
+        self.recorder
+            .invoke(self.id, held.resource().as_str(), release);
+        drop(held);
+    }
+
     /// Releases the lock, by a call or by dropping the handle.
     pub(super) async fn release(&mut self, held: HeldLock, name: &str) {
+        if self.rng.percent(50) {
+            return self.abandon(held);
+        }
         let token = held.token().value().get();
         let pending = self
             .recorder
             .invoke(self.id, name, Invocation::Release { token });
-        if self.rng.percent(50) {
-            // The library releases it in the background. The outcome stays unknown.
-            drop(held);
-            return;
-        }
         use fencepost::{ErrorKind, LossReason, ReleaseOutcome, grant::EndedHow};
         match held.release().await {
             Ok(ReleaseOutcome::Released) => pending.complete(Outcome::Released),

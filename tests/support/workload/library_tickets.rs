@@ -77,8 +77,11 @@ impl Relay {
             self.resume(&self.clients[0], &ticket, rng.fork(0)),
             self.resume(&self.clients[1], &ticket, rng.fork(1)),
         );
-        // If the winner has lost its lock while the other receiver retried, the library has already released it.
-        let held = first.or(second).filter(|held| held.check().is_ok());
+        let mut held = first.or(second);
+        // The winner may have lost its lock while the other receiver retried.
+        if let Some(lost) = held.take_if(|held| held.check().is_err()) {
+            self.holder.abandon(lost);
+        }
         if held.is_none() {
             // The ticket may have ended, and must not return then.
             self.renew(&ticket).await;
@@ -91,10 +94,7 @@ impl Relay {
         let (recorder, keep) = (&self.holder.recorder, Ttl::try_from(KEEP).unwrap());
         let sent_at = recorder.now();
         let Ok(Ok(text)) = timeout(patience(&mut self.holder.rng), held.detach(keep)).await else {
-            // The library releases the lock in the background. The outcome stays unknown.
-            let token = held.token().value().get();
-            let release = Invocation::Release { token };
-            recorder.invoke(self.holder.id, held.resource().as_str(), release);
+            self.holder.abandon(held);
             return None;
         };
         let ticket = text.parse().unwrap();

@@ -16,10 +16,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub async fn follow(client: Client, after: Cursor, state: RunState) -> WatchRecord {
     let mut record = WatchRecord {
         includes_renewals: true,
+        includes_pending_revocations: true,
         start_index: after.index,
         ..WatchRecord::default()
     };
-    let mut watch = client.watch(WatchOptions::prefix("").after(after).renewals(true));
+    let options = WatchOptions::prefix("").after(after).renewals(true);
+    let mut watch = client.watch(options.pending_revocations(true));
     while !(1..=record.last_cursor()).contains(&state.last_index.load(Ordering::Relaxed)) {
         let Ok(next) = timeout(CHECK_INTERVAL, watch.next()).await else {
             continue;

@@ -136,12 +136,13 @@ impl Requester {
             43..50 => vec![withdrawal(self.copy()).into()],
             50..58 => self.request_and_withdrawal(),
             58..72 => vec![self.renewal().into()],
-            72..81 => vec![grant.into()],
-            81..86 => vec![self.revocation(grant).into()],
+            72..78 => vec![grant.into()],
+            78..81 => vec![self.revocation(grant)],
+            81..86 => self.revocation_and_escapes(grant),
             86 => {
                 // No grant has this token.
                 grant.token /= 2;
-                vec![grant.clone().into(), self.revocation(grant).into()]
+                vec![grant.clone().into(), self.revocation(grant)]
             }
             87..98 => self.admissions(grant),
             _ => vec![self.floor(grant.token).into()],
@@ -242,28 +243,70 @@ impl Requester {
     /// With one TTL for all items, their leases end in the same entry.
     fn renewal(&mut self) -> v1::RenewRequest {
         let ttl_ms = *self.rng.pick(&[0, 0, 150, 400, 1_200]);
-        let grants = (0..=self.rng.below(6)).filter_map(|_| self.known_grant());
-        let items = grants.map(|grant| v1::RenewItem {
-            finished: false,
-            ttl_ms: ttl_ms * u64::from(grant.resource != RESOURCES[0]),
-            resource: grant.resource,
-            holder: grant.holder,
-            token: grant.token,
+        let items = (0..=self.rng.below(6)).filter_map(|_| {
+            let grant = self.known_grant()?;
+            Some(self.renew_item(grant, ttl_ms))
         });
         v1::RenewRequest {
             items: items.collect(),
         }
     }
 
-    fn revocation(&mut self, grant: v1::ReleaseRequest) -> v1::RevokeRequest {
-        v1::RevokeRequest {
-            resource: match self.rng.percent(20) {
-                true => (*self.rng.pick(&RESOURCES)).into(),
-                false => grant.resource,
-            },
+    fn renew_item(&mut self, grant: v1::ReleaseRequest, ttl_ms: u64) -> v1::RenewItem {
+        v1::RenewItem {
+            ttl_ms: ttl_ms * u64::from(grant.resource != RESOURCES[0]),
+            resource: grant.resource,
+            holder: grant.holder,
             token: grant.token,
-            reason: (*self.rng.pick(&["", "stuck", "by mistake"])).into(),
+            finished: self.rng.percent(15),
         }
+    }
+
+    /// One that ends the grant at once, or one that waits for the holder.
+    fn revocation(&mut self, grant: v1::ReleaseRequest) -> Request {
+        let resource = match self.rng.percent(20) {
+            true => (*self.rng.pick(&RESOURCES)).into(),
+            false => grant.resource,
+        };
+        let (token, reason) = (
+            grant.token,
+            (*self.rng.pick(&["", "stuck", "by mistake"])).into(),
+        );
+        match self.rng.percent(40) {
+            true => v1::RevokeRequest {
+                resource,
+                token,
+                reason,
+            }
+            .into(),
+            false => v1::BeginRevocationRequest {
+                resource,
+                token,
+                reason,
+            }
+            .into(),
+        }
+    }
+
+    /// The holder then renews its grant and takes it over, and the operator may try again.
+    fn revocation_and_escapes(&mut self, grant: v1::ReleaseRequest) -> Vec<Request> {
+        let items = vec![self.renew_item(grant.clone(), 0)];
+        let takeover = v1::AcquireRequest {
+            resource: grant.resource.clone(),
+            holder: grant.holder.clone(),
+            // No other request has an id of this length.
+            request_id: self.rng.next().to_be_bytes().repeat(2).into(),
+            ..self.new_request()
+        };
+        let mut requests = vec![
+            v1::RenewRequest { items }.into(),
+            takeover.into(),
+            self.revocation(grant.clone()),
+        ];
+        self.rng.shuffle(&mut requests);
+        requests.truncate(2);
+        requests.insert(0, self.revocation(grant));
+        requests
     }
 
     /// Up to two guards present the same token.

@@ -40,7 +40,7 @@ impl Watcher {
     pub fn new(
         watcher: u32,
         nodes: Vec<NodeClient>,
-        rng: Rng,
+        mut rng: Rng,
         prefix: &str,
         (cluster_id, start_index): (String, u64),
     ) -> Self {
@@ -48,6 +48,7 @@ impl Watcher {
             watcher,
             prefix: prefix.into(),
             includes_renewals: watcher.is_multiple_of(2),
+            includes_pending_revocations: rng.percent(50),
             start_index,
             ..WatchRecord::default()
         };
@@ -94,13 +95,13 @@ impl Watcher {
 
     async fn open(&self, node: usize) -> Result<Streaming<WatchResponse>, Status> {
         let request = WatchRequest {
-            pending_revocations: false,
             what: Some(What::Prefix(self.record.prefix.clone())),
             after: Some(Cursor {
                 cluster_id: self.cluster_id.clone(),
                 index: self.record.last_cursor(),
             }),
             renewals: self.record.includes_renewals,
+            pending_revocations: self.record.includes_pending_revocations,
             progress_ms: PROGRESS_MS,
         };
         self.nodes[node].watch(request).await

@@ -223,6 +223,7 @@ async fn fifty_leases_that_expire_at_once_are_granted_to_their_waiters() {
             holder: "dead".into(),
             token,
             ttl_ms: 0,
+            finished: false,
         }
     });
     let items = join_all(grants).await;

@@ -45,7 +45,7 @@ pub(super) enum Action {
         token: u64,
         lease: Duration,
     },
-    /// A renewal, a release or a revocation finds that the grant has ended.
+    /// A renewal, a release or a revocation finds that the grant has ended, or that its revocation is pending.
     NotLive {
         token: u64,
     },
@@ -56,6 +56,10 @@ pub(super) enum Action {
     Revoke {
         token: u64,
     },
+    /// The grant stays, but its holder can neither renew nor supersede it. Only `Revoke` ends it.
+    BeginRevocation {
+        token: u64,
+    },
 }
 
 impl Action {
@@ -63,7 +67,7 @@ impl Action {
     /// of the old one, which is only then removed.
     pub(super) fn rank(&self) -> u8 {
         match self {
-            Self::Release { .. } | Self::Revoke { .. } => 0,
+            Self::Release { .. } | Self::Revoke { .. } | Self::BeginRevocation { .. } => 0,
             Self::Enqueue { .. } => 1,
             Self::Grant { .. } | Self::GrantQueued { .. } | Self::Renew { .. } => 2,
             Self::Dequeue { .. } => 3,
@@ -90,6 +94,13 @@ struct CurrentGrant {
     holder: Id,
     /// The earliest time at which the lease can expire.
     may_expire: Timestamp,
+    is_revoked: bool,
+}
+
+impl CurrentGrant {
+    fn yields_to(&self, holder: Id) -> bool {
+        self.holder == holder && !self.is_revoked
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -126,16 +137,20 @@ impl State {
             }
             Action::NotLive { token } => {
                 let issued = token <= self.last_token;
-                self.unchanged_if(issued && self.holder_of(token).is_none())
+                self.unchanged_if(issued && !self.is_usable(token))
             }
             Action::Renew { token, lease } => {
-                self.holder_of(token)?;
-                let mut after = self.clone();
+                let mut after = self.unchanged_if(self.is_usable(token))?;
                 after.current_grant.as_mut()?.may_expire = invoked_at + lease;
                 Some(after)
             }
             Action::Release { token } => self.end(token, EndKind::Released, invoked_at),
             Action::Revoke { token } => self.end(token, EndKind::Revoked, invoked_at),
+            Action::BeginRevocation { token } => {
+                let mut after = self.unchanged_if(self.is_usable(token))?;
+                after.current_grant.as_mut()?.is_revoked = true;
+                Some(after)
+            }
         }
     }
 
@@ -144,7 +159,7 @@ impl State {
         let current_grant = self
             .current_grant
             .as_ref()
-            .filter(|h| h.may_expire <= now)?;
+            .filter(|h| h.may_expire <= now && !h.is_revoked)?;
         Some(self.without_grant(EndKind::Other, current_grant.may_expire))
     }
 
@@ -160,6 +175,12 @@ impl State {
     fn holder_of(&self, token: u64) -> Option<Id> {
         let current_grant = self.current_grant.as_ref().filter(|h| h.token == token)?;
         Some(current_grant.holder)
+    }
+
+    /// Whether the grant is live, and has no pending revocation.
+    fn is_usable(&self, token: u64) -> bool {
+        let current_grant = self.current_grant.as_ref();
+        current_grant.is_some_and(|h| h.token == token && !h.is_revoked)
     }
 
     fn without_grant(&self, how: EndKind, free_since: Timestamp) -> Self {
@@ -181,6 +202,7 @@ impl State {
             token,
             holder,
             may_expire,
+            is_revoked: false,
         });
         Some(after)
     }
@@ -188,7 +210,7 @@ impl State {
     fn grant(&self, token: u64, holder: Id, may_expire: Timestamp) -> Option<Self> {
         let mut after = self.with_grant(token, holder, may_expire)?;
         match (&self.current_grant, self.queue.first()) {
-            (Some(before), _) if before.holder == holder => {}
+            (Some(before), _) if before.yields_to(holder) => {}
             (Some(_), _) => return None,
             (None, None) => {}
             // The holder replaced its own place at the head, in the same entry that grants to the head.
@@ -207,7 +229,7 @@ impl State {
             return Some(after);
         }
         let waits = match &self.current_grant {
-            Some(before) => before.holder != holder,
+            Some(before) => !before.yields_to(holder),
             None => !self.queue.is_empty(),
         };
         after.queue.push((place, holder));
@@ -232,7 +254,7 @@ impl State {
     }
 
     fn end(&self, token: u64, how: EndKind, invoked_at: Timestamp) -> Option<Self> {
-        if self.holder_of(token).is_some() {
+        if self.is_usable(token) || (how == EndKind::Revoked && self.holder_of(token).is_some()) {
             return Some(self.without_grant(how, invoked_at));
         }
         self.unchanged_if(self.ended.contains(&(token, how)))
@@ -316,6 +338,28 @@ mod tests {
         assert!(left.step(&grant_queued(2, 2, 3), ms(100)).is_some());
         // A holder cannot queue for a free resource.
         assert_eq!(after(&[enqueue(1, 2)]), None);
+    }
+
+    #[test]
+    fn a_pending_revocation_keeps_the_resource_from_everyone() {
+        let pending = after(&[grant(1, 1), Action::BeginRevocation { token: 1 }]).unwrap();
+        let step = |action: Action| pending.step(&action, ms(100));
+        let lease = ms(1_000);
+        assert_eq!(step(Action::Renew { token: 1, lease }), None);
+        assert_eq!(step(Action::Release { token: 1 }), None);
+        assert_eq!(step(grant(2, 1)), None);
+        assert_eq!(step(grant(2, 2)), None);
+        assert!(step(Action::NotLive { token: 1 }).is_some());
+        assert!(step(Action::HeldBy { token: 1 }).is_some());
+        assert!(
+            step(Action::Enqueue {
+                place: 1,
+                holder: 1
+            })
+            .is_some()
+        );
+        let ended = step(Action::Revoke { token: 1 }).unwrap();
+        assert!(ended.step(&grant(2, 2), ms(100)).is_some());
     }
 
     #[test]

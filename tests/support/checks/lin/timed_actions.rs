@@ -298,12 +298,21 @@ impl<'a> ActionBuilder<'a> {
 
     /// Adds a release or revocation that took effect without a response.
     fn add_end_from_log(&mut self, token: u64, grant_operations: &GrantOperations) {
+        let pending = self.applied.pending_revocations.get(&token);
+        if let Some(index) = pending {
+            self.add(Action::BeginRevocation { token }, self.bounds(*index));
+        }
         let (action, index) = match self.applied.ends.get(&token) {
             Some((EndReason::Released, index)) => (Action::Release { token }, *index),
             Some((EndReason::Revoked, index)) => (Action::Revoke { token }, *index),
             _ => return,
         };
         let (from, to) = self.bounds(index);
+        // A release or an expiry may have completed the revocation. REVOKED judges when.
+        if pending.is_some() {
+            self.add(action, (from, to));
+            return;
+        }
         let is_same_kind = |op: &&&Operation| {
             matches!(op.invocation, Invocation::Release { .. })
                 == matches!(action, Action::Release { .. })
@@ -390,6 +399,9 @@ impl<'a> ActionBuilder<'a> {
                 Action::Dequeue { place } => of_request(&self.log.left, place),
                 Action::Release { token } | Action::Revoke { token } => {
                     self.applied.ends.get(token).map(|(_, index)| *index)
+                }
+                Action::BeginRevocation { token } => {
+                    self.applied.pending_revocations.get(token).copied()
                 }
                 Action::Renew { .. } => None,
                 Action::HeldBy { .. } | Action::Inspected(_) | Action::NotLive { .. } => continue,

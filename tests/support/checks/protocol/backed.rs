@@ -2,14 +2,13 @@
 //!
 //! - An entry that is already applied has a lease that lasts as long, counted from its proposal.
 //! - The deadline would also hold if a late copy of a renewal set the shortest TTL again.
-//! - The library does not release the grant before its last deadline, unless the application asks for that.
+//! - The library does not release the grant, or say that its work has finished, before its last deadline, unless the
+//!   application asks for that. This also holds for a revoked grant.
 //!
 //! MUTEX-LEASE sees a deadline that is too late only if the lease expires, and a rival is granted within the excess.
 //! This check sees it in any lease.
 
 use std::{collections::HashMap, time::Duration};
-
-use fencepost_proto::v1::EndedHow;
 
 use super::{CallHistory, deadline::with_margin, model::number};
 use crate::{
@@ -77,6 +76,6 @@ fn backed_until(history: &CallHistory<'_>, token: u64, at: Timestamp) -> Option<
 }
 
 fn released_by(history: &CallHistory<'_>, token: u64) -> Option<Timestamp> {
-    let (index, end) = history.model.grants.get(&token)?.end.as_ref()?;
-    (end.how() == EndedHow::Released).then(|| history.proposed_by(history.line(*index).unwrap()))
+    let index = history.model.grants.get(&token)?.stopped_at?;
+    Some(history.proposed_by(history.line(index).unwrap()))
 }

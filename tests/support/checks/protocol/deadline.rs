@@ -58,7 +58,9 @@ fn early_ends(history: &CallHistory<'_>) -> Vec<String> {
         let before = history.state(line.index - 1);
         for event in &step.events {
             let (began, length_ms, has_margin) = match event.kind() {
-                WatchEventKind::Expired => {
+                WatchEventKind::Expired | WatchEventKind::Revoked
+                    if line.command.op == "expire" =>
+                {
                     let live = &before.grants[&event.resource];
                     (live.leased_at, live.lease_ms(), true)
                 }
@@ -118,7 +120,8 @@ fn lost_turn(history: &CallHistory<'_>, line: &AuditLine) -> Option<String> {
             && history
                 .proposed_at(earlier)
                 .is_some_and(|since| since <= at && history.has_steady_proposer(line, since))
-            && events.any(|it| it.kind() == WatchEventKind::Expired && is_awaited(&it.resource))
+            && earlier.command.op == "expire"
+            && events.any(|it| is_awaited(&it.resource))
     })?;
     Some(format!(
         "entry {} ends a wait, although the lease of entry {expiry} was due",

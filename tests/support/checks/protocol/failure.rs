@@ -77,6 +77,10 @@ fn check_cause(history: &CallHistory<'_>, call: &Call, failure: &CallFailure) ->
         ("REQUEST_ID_REUSED", Request::Acquire(sent)) => has_entry("parameters_differ", &key(sent)),
         ("TOO_OLD" | "INVALID_FIELD", Request::Acquire(sent)) => has_entry("too_old", &key(sent)),
         ("REFUSED", Request::Revoke(_)) => has_entry("other_resource", ""),
+        ("REFUSED", Request::BeginRevocation(_)) => {
+            has_entry("other_resource", "")
+                || history.state(history.applied_by(call.sent_at)).level == 0
+        }
         // The limit depends on the wall clock of the leader.
         ("INVALID_FIELD", Request::RaiseFloor(_)) => true,
         ("HISTORY_LOST", Request::Watch(sent)) => sent.after.as_ref().is_some_and(|after| {

@@ -1,7 +1,8 @@
 //! MODEL: each entry has the outcome and the events that the rules of the protocol give.
 //!
 //! The model applies the commands of the audit lines, and shares no code with the issuer. It keeps the state after each
-//! entry, for the other checks. It has no limits and forgets nothing, because no run comes near the real limits.
+//! entry, for the other checks. It has no limits and forgets nothing, because no run comes near the real limits. It knows no
+//! operators, because no run has access control.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -94,6 +95,14 @@ impl Model {
         Some(self.grants.get(&token)?.end_by(index)?.how())
     }
 
+    /// Like [`Self::end_by`], but a grant with a pending revocation counts as revoked.
+    pub(super) fn loss_by(&self, token: u64, index: u64) -> Option<EndedHow> {
+        match self.grants.get(&token)?.revoked_at {
+            Some(at) if at <= index => Some(EndedHow::Revoked),
+            _ => self.end_by(token, index),
+        }
+    }
+
     fn index(&self) -> u64 {
         self.steps.len() as u64
     }
@@ -113,9 +122,17 @@ impl Model {
                 }
                 "renew"
             }
-            "release" => self.end_on_request(token, EndedHow::Released, "released", ""),
-            "revoke" => match self.step.state.grant(token) {
+            "finish" => self.finish(token, command.ttl_ms),
+            "release" => {
+                self.record_stop(token);
+                self.end_on_request(token, EndedHow::Released, "released", "")
+            }
+            op @ ("revoke" | "begin_revocation") => match self.step.state.grant(token) {
                 Some(live) if live.message.resource != command.resource => "other_resource",
+                Some(live) if op == "begin_revocation" && !live.message.finished => {
+                    self.begin_revocation(token, reason_of(command));
+                    "pending"
+                }
                 _ => {
                     let reason = reason_of(command);
                     self.end_on_request(token, EndedHow::Revoked, "revoked", reason)
@@ -140,6 +157,10 @@ impl Model {
             "admit" => self.admit(&command.resource, token, command.once.unwrap()),
             "raise_floor" => {
                 self.raise_floor(number(&command.above));
+                "raised"
+            }
+            "raise_level" => {
+                self.step.state.level = self.step.state.level.max(command.level);
                 "raised"
             }
             _ => "",
@@ -193,7 +214,7 @@ impl Model {
         let (live, head) = (state.grants.get(resource), state.queue(resource).first());
         match (live.cloned(), head.cloned()) {
             (None, None) => {}
-            (Some(live), _) if live.message.holder == command.holder => {
+            (Some(live), _) if live.message.holder == command.holder && !live.is_revoked() => {
                 self.end(live.token.value, EndedHow::Superseded, "");
             }
             (None, Some(head)) if head.holder == command.holder => {
@@ -272,26 +293,71 @@ impl Model {
             request: to.request,
             token,
             granted_at_ms: self.now_ms,
+            revoked_at: None,
+            stopped_at: None,
             end: None,
         };
         self.grants.insert(token.value, record);
     }
 
     fn renew(&mut self, token: u64, ttl_ms: u64) {
-        let index = self.index();
-        let mut grants = self.step.state.grants.values_mut();
-        let Some(live) = grants.find(|live| live.token.value == token) else {
+        let (index, now_ms) = (self.index(), self.now_ms);
+        let Some(live) = self.working_grant(token) else {
             return;
         };
         if ttl_ms > 0 {
             live.message.ttl_ms = ttl_ms;
         }
         live.message.renewals += 1;
-        live.message.expires_at_unix_ms = self.now_ms + live.message.ttl_ms;
+        live.message.expires_at_unix_ms = now_ms + live.message.ttl_ms;
         live.leased_at = index;
         let grant = live.message.clone();
         let event = self.emit(WatchEventKind::Renewed, &grant.resource, &grant.holder);
         (event.token, event.lease_ms) = (grant.token, grant.ttl_ms);
+    }
+
+    /// The live grant with this token, unless its revocation is pending.
+    fn working_grant(&mut self, token: u64) -> Option<&mut LiveGrant> {
+        let mut grants = self.step.state.grants.values_mut();
+        grants.find(|live| live.token.value == token && !live.is_revoked())
+    }
+
+    /// The last renewal of a grant completes a pending revocation, like a release.
+    fn finish(&mut self, token: u64, ttl_ms: u64) -> &'static str {
+        self.record_stop(token);
+        let Some(live) = self.working_grant(token) else {
+            return self.end_on_request(token, EndedHow::Revoked, "ended", "");
+        };
+        live.message.finished = true;
+        self.renew(token, ttl_ms);
+        "renewed"
+    }
+
+    fn record_stop(&mut self, token: u64) {
+        let index = self.index();
+        if let Some(record) = self.grants.get_mut(&token).filter(|it| it.end.is_none()) {
+            record.stopped_at.get_or_insert(index);
+        }
+    }
+
+    /// A second revocation changes nothing.
+    fn begin_revocation(&mut self, token: u64, reason: &str) {
+        let index = self.index();
+        let Some(live) = self.working_grant(token) else {
+            return;
+        };
+        live.message.revocation = Some(v1::Revocation {
+            reason: reason.into(),
+            operator: String::new(),
+        });
+        let grant = live.message.clone();
+        self.grants.get_mut(&token).unwrap().revoked_at = Some(index);
+        let event = self.emit(
+            WatchEventKind::RevocationPending,
+            &grant.resource,
+            &grant.holder,
+        );
+        (event.token, event.reason) = (grant.token, reason.into());
     }
 
     /// A release or a revocation. A copy gets the same `result`.
@@ -328,8 +394,15 @@ impl Model {
         }
     }
 
-    /// Returns the resource.
+    /// Returns the resource. A pending revocation decides how the grant ends, and why if it has a reason.
     fn end(&mut self, token: u64, how: EndedHow, reason: &str) -> String {
+        let live = self.step.state.grant(token).unwrap();
+        let pending = live.message.revocation.clone();
+        let (how, reason) = match &pending {
+            Some(pending) if pending.reason.is_empty() => (EndedHow::Revoked, reason),
+            Some(pending) => (EndedHow::Revoked, pending.reason.as_str()),
+            None => (how, reason),
+        };
         let end = v1::GrantEnd {
             at_unix_ms: self.now_ms,
             how: how.into(),

@@ -31,11 +31,14 @@ enum Change<'a> {
         grant: GrantName<'a>,
         ttl_ms: u64,
     },
+    /// The flag of a last renewal, in addition to the renewal.
+    Finish(GrantName<'a>),
     Release(GrantName<'a>),
     Revoke {
         resource: &'a str,
         token: u64,
         reason: &'a str,
+        waits_for_holder: bool,
     },
     Admit {
         resource: &'a str,
@@ -94,9 +97,9 @@ fn requested(request: &Request) -> Vec<Change<'_>> {
             attempt: sent.attempt.max(1),
         },
         Request::Renew(sent) => {
-            let changes = sent.items.iter().map(|item| Change::Renew {
-                grant: (&item.resource, &item.holder, item.token),
-                ttl_ms: item.ttl_ms,
+            let changes = sent.items.iter().flat_map(|item| {
+                let grant = (item.resource.as_str(), item.holder.as_str(), item.token);
+                renewal(grant, item.ttl_ms, item.finished)
             });
             return changes.collect();
         }
@@ -105,6 +108,13 @@ fn requested(request: &Request) -> Vec<Change<'_>> {
             resource: &sent.resource,
             token: sent.token,
             reason: &sent.reason,
+            waits_for_holder: false,
+        },
+        Request::BeginRevocation(sent) => Change::Revoke {
+            resource: &sent.resource,
+            token: sent.token,
+            reason: &sent.reason,
+            waits_for_holder: true,
         },
         Request::Admit(sent) => Change::Admit {
             resource: &sent.resource,
@@ -113,6 +123,12 @@ fn requested(request: &Request) -> Vec<Change<'_>> {
         },
         _ => return Vec::new(),
     }]
+}
+
+fn renewal(grant: GrantName<'_>, ttl_ms: u64, is_last: bool) -> Vec<Change<'_>> {
+    let mut changes = vec![Change::Renew { grant, ttl_ms }];
+    changes.extend(is_last.then_some(Change::Finish(grant)));
+    changes
 }
 
 fn logged<'a>(history: &'a CallHistory<'_>, command: &'a AuditCommand) -> Vec<Change<'a>> {
@@ -155,10 +171,13 @@ fn logged<'a>(history: &'a CallHistory<'_>, command: &'a AuditCommand) -> Vec<Ch
             changes.collect()
         }
         "release" => Vec::from_iter(recorded_grant(&command.token).map(Change::Release)),
-        "revoke" => vec![Change::Revoke {
+        "finish" => recorded_grant(&command.token)
+            .map_or_else(Vec::new, |grant| renewal(grant, command.ttl_ms, true)),
+        op @ ("revoke" | "begin_revocation") => vec![Change::Revoke {
             resource,
             token,
             reason: reason_of(command),
+            waits_for_holder: op == "begin_revocation",
         }],
         "admit" => vec![Change::Admit {
             resource,

@@ -12,7 +12,9 @@ use super::{
     contact::knows_isolation,
     failure::{DEADLINE_IN_QUEUE, is_recalled},
     fresh::{linearized_at, shows_own_grant},
-    grace, key, resume_key,
+    grace, key,
+    model::number,
+    resume_key,
     state::RequestStatus,
 };
 use crate::history::{
@@ -49,6 +51,7 @@ impl CallHistory<'_> {
             add("entries", &self.entry_situations(line));
             add("queues", &self.queue_situations(line));
             add("tickets", &self.resume_entry_situations(line));
+            add("revocations", &self.revocation_situations(line));
             let periods = grace::grace_periods(self, line);
             add(
                 "queues",
@@ -189,6 +192,61 @@ impl CallHistory<'_> {
         ]
     }
 
+    fn revocation_situations(&self, line: &AuditLine) -> [(&'static str, bool); 11] {
+        let (step, command, before) = (
+            self.step(line.index),
+            &line.command,
+            self.state(line.index - 1),
+        );
+        let pending = |token: u64| before.grant(token).filter(|live| live.is_revoked());
+        let named = before.grant(number(&command.token));
+        let begun = named.filter(|_| command.op == "begin_revocation");
+        let mut ends = step
+            .events
+            .iter()
+            .filter(|it| it.kind() == WatchEventKind::Revoked);
+        let completed = ends.find_map(|it| pending(it.token?.value));
+        let is_completed_by = |op| completed.is_some() && command.op == op;
+        let began_at = completed.and_then(|live| self.model.grants[&live.token.value].revoked_at);
+        let mut renewals = command.renewals.iter().flatten();
+        let own = before.grants.get(&command.resource).filter(|live| {
+            live.is_revoked() && live.message.holder == command.holder && !step.is_copy
+        });
+        [
+            (
+                "of a working holder",
+                begun.is_some() && step.result == "pending",
+            ),
+            (
+                "of an unclaimed grant",
+                begun.is_some_and(|it| it.after_wait && it.message.renewals == 0),
+            ),
+            (
+                "of a finished minimum hold",
+                begun.is_some_and(|it| it.message.finished),
+            ),
+            (
+                "a renewal comes too late",
+                renewals.any(|it| pending(number(&it.token)).is_some()),
+            ),
+            ("the holder asks again", own.is_some()),
+            ("completed by a release", is_completed_by("release")),
+            ("completed by a last renewal", is_completed_by("finish")),
+            ("completed by an expiry", is_completed_by("expire")),
+            ("completed by the operator", is_completed_by("revoke")),
+            (
+                "completed by a later leader",
+                began_at
+                    .and_then(|index| self.line(index))
+                    .is_some_and(|it| it.term < line.term),
+            ),
+            (
+                "pending in a snapshot",
+                began_at.is_some_and(|index| self.has_skipped(None, index - 1, line.seen_at)),
+            ),
+        ]
+    }
+
     fn resume_entry_situations(&self, line: &AuditLine) -> [(&'static str, bool); 7] {
         let (command, before) = (&line.command, self.state(line.index - 1));
         let ticket = self
@@ -228,7 +286,7 @@ impl CallHistory<'_> {
         ]
     }
 
-    fn resume_call_situations(&self, call: &Call) -> [(&'static str, bool); 8] {
+    fn resume_call_situations(&self, call: &Call) -> [(&'static str, bool); 9] {
         use resume_response::Outcome::{Granted, Refused};
         let (sent, got) = match (&call.request, call.response()) {
             (Request::Resume(sent), Some(Response::Resume(got))) => (Some(sent), got.outcome),
@@ -239,6 +297,10 @@ impl CallHistory<'_> {
         let was_granted = matches!(status, Some((_, RequestStatus::Granted(_))));
         let is_duplicate = is_refused(EndedHow::Superseded) && !was_granted;
         let end = sent.and_then(|sent| self.model.grants.get(&sent.token)?.end.as_ref());
+        let live = sent.and_then(|sent| {
+            self.state(self.applied_by(call.closed_at))
+                .grant(sent.token)
+        });
         let pending = end.and_then(|(index, _)| self.line(*index));
         let pending = pending.filter(|line| is_duplicate && call.sent_at < line.seen_at);
         let has_left = pending.is_some_and(|line| {
@@ -274,6 +336,10 @@ impl CallHistory<'_> {
             (
                 "a revoked ticket is refused",
                 !was_granted && is_refused(EndedHow::Revoked),
+            ),
+            (
+                "a ticket is refused while its revocation is pending",
+                is_refused(EndedHow::Revoked) && live.is_some(),
             ),
             (
                 "an expired ticket is refused",

@@ -13,6 +13,7 @@ pub(super) struct State {
     pub(super) grants: BTreeMap<String, LiveGrant>,
     pub(super) queues: BTreeMap<String, Vec<Waiter>>,
     pub(super) marks: BTreeMap<String, u64>,
+    pub(super) level: u32,
     pub(super) floor: u64,
     pub(super) last_token: u64,
     /// The highest number above which the floor was raised.
@@ -75,6 +76,10 @@ pub(super) struct GrantRecord {
     pub(super) request: String,
     pub(super) token: v1::Token,
     pub(super) granted_at_ms: u64,
+    /// The entry that has made its revocation pending.
+    pub(super) revoked_at: Option<u64>,
+    /// The first entry with which the holder has said that its work has ended: a release, or a last renewal.
+    pub(super) stopped_at: Option<u64>,
     /// With the index of the entry.
     pub(super) end: Option<(u64, v1::GrantEnd)>,
 }
@@ -134,6 +139,10 @@ impl State {
 }
 
 impl LiveGrant {
+    pub(super) fn is_revoked(&self) -> bool {
+        self.message.revocation.is_some()
+    }
+
     pub(super) fn lease_ms(&self) -> u64 {
         match self.after_wait && self.message.renewals == 0 {
             true => self.message.ttl_ms.min(UNCLAIMED_LEASE_MS),

@@ -547,3 +547,73 @@ fn only_the_request_that_resumed_a_ticket_gets_its_grant() {
         assert_eq!(answer(id, wrong), ["RESPONSE"], "{id}: {wrong:?}");
     }
 }
+
+/// Begins the revocation of the grant of `a` at 300, and leaves the call open.
+fn begin_revocation(run: &mut Run) {
+    let sent = v1::BeginRevocationRequest {
+        resource: "r".into(),
+        token: TOKEN.value,
+        reason: String::new(),
+    };
+    run.send(295, sent.into());
+    let command = json!({"op": "begin_revocation", "resource": "r", "token": "65537"});
+    let event =
+        json!({"event": "revocation_pending", "resource": "r", "holder": "a", "token": "65537"});
+    run.log(300, &command, "pending", &[event]);
+}
+
+#[test]
+fn a_revocation_must_say_that_it_is_pending_and_new() {
+    use v1::begin_revocation_response::Outcome::{Pending, Revoked};
+    let answer = |outcome| {
+        violated(|run| {
+            begin_revocation(run);
+            run.close(Ok(Response::BeginRevocation(v1::BeginRevocationResponse {
+                header: header(3),
+                outcome: Some(outcome),
+            })));
+        })
+    };
+    let pending = |already| {
+        Pending(v1::RevocationPending {
+            holder: "a".into(),
+            remaining_ms: 9_800,
+            already,
+        })
+    };
+    assert_eq!(answer(pending(false)), NONE);
+    assert_eq!(answer(pending(true)), ["RESPONSE"]);
+    assert_eq!(answer(Revoked(v1::Revoked::default())), ["RESPONSE"]);
+}
+
+#[test]
+fn a_list_must_show_a_pending_revocation() {
+    let list = |revocation| {
+        violated(|run| {
+            begin_revocation(run);
+            let grant = v1::Grant {
+                revocation,
+                ..live_grant(9_000)
+            };
+            run.list(1_100, 3, vec![grant]);
+        })
+    };
+    assert_eq!(list(Some(v1::Revocation::default())), NONE);
+    assert_eq!(list(None), ["RESPONSE"]);
+}
+
+#[test]
+fn a_pending_revocation_must_not_shorten_the_lease() {
+    let expired_at = |at| {
+        violated(|run| {
+            begin_revocation(run);
+            run.remove_waiter(6_200, "waited_out");
+            let command = json!({"op": "expire", "leases": [{"token": "65537", "renewals": 0}]});
+            let event =
+                json!({"event": "revoked", "resource": "r", "holder": "a", "token": "65537"});
+            run.log(at, &command, "expire", &[event]);
+        })
+    };
+    assert_eq!(expired_at(10_100), NONE);
+    assert_eq!(expired_at(10_000), ["DEADLINE"]);
+}

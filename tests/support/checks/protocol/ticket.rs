@@ -16,7 +16,7 @@ pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
         let has_live_ticket = copies.iter().any(|(call, sent)| {
             let end = history
                 .model
-                .end_by(sent.token, history.applied_by(call.sent_at));
+                .loss_by(sent.token, history.applied_by(call.sent_at));
             Some(sent.attempt.max(1)) == line.command.attempt && end.is_none()
         });
         let index = line.index;
@@ -24,7 +24,7 @@ pub(super) fn check(history: &CallHistory<'_>) -> CheckResult {
             violations.push(format!("entry {index} repeats a resume: {copies:?}"));
         } else if step.result == "granted" && !has_live_ticket {
             violations.push(format!(
-                "entry {index} resumes a ticket that had ended before the call: {copies:?}"
+                "entry {index} resumes a ticket that was revoked or had ended before the call: {copies:?}"
             ));
         }
     }

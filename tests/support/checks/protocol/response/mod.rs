@@ -6,6 +6,7 @@
 mod guard;
 mod pages;
 mod reads;
+mod revocations;
 mod watch;
 mod writes;
 
@@ -98,6 +99,9 @@ impl View<'_> {
             (Request::Renew(sent), Response::Renew(got)) => self.renew(sent, got),
             (Request::Release(sent), Response::Release(got)) => self.release(sent, got),
             (Request::Revoke(sent), Response::Revoke(got)) => self.revoke(sent, got),
+            (Request::BeginRevocation(sent), Response::BeginRevocation(got)) => {
+                self.begin_revocation(sent, got)
+            }
             (Request::RaiseFloor(sent), Response::RaiseFloor(got)) => self.raise_floor(sent, got),
             (Request::Inspect(sent), Response::Inspect(got)) => self.inspect(sent, got),
             (Request::Status(_), Response::Status(got)) => self.status(got),

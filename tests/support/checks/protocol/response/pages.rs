@@ -159,6 +159,9 @@ impl View<'_> {
                 &(&record.holder, record.end.as_ref()),
                 &(&grant.holder, end),
             )?;
+            let live = self.state.grant(grant.token.value);
+            let pending = live.and_then(|live| live.message.revocation.as_ref());
+            same(&record.pending_revocation.as_ref(), &pending)?;
             let is_right = match record.start.ok_or("no start")? {
                 Start::GrantedAtUnixMs(at) => at == grant.granted_at_ms && !is_too_new,
                 Start::GrantedBeforeUnixMs(_) => may_lack(grant.token.index),

@@ -23,6 +23,7 @@ impl View<'_> {
             &[got.floor, got.last_token],
             &[state.floor, state.last_token],
         )?;
+        same(&got.level, &state.level)?;
         same(&got.applied_index, &self.index)?;
         let line = self.history.line(self.index);
         line.map_or(Ok(()), |line| same(&got.state_hash, &line.hash))

@@ -41,6 +41,11 @@ pub(in crate::checks::protocol) fn watched_events<'a>(
             What::Resource(name) => event.resource == *name,
             What::Prefix(prefix) => event.resource.starts_with(prefix),
         });
-        has_name && (watch.renewals || event.kind() != WatchEventKind::Renewed)
+        has_name
+            && match event.kind() {
+                WatchEventKind::Renewed => watch.renewals,
+                WatchEventKind::RevocationPending => watch.pending_revocations,
+                _ => true,
+            }
     })
 }

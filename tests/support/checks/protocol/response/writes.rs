@@ -2,7 +2,7 @@
 
 use fencepost_proto::v1::{
     self, EndedHow, LeftHow, acquire_response, release_response, renew_outcome, resume_response,
-    revoke_response, withdraw_response,
+    withdraw_response,
 };
 
 use super::{View, same};
@@ -130,9 +130,10 @@ impl View<'_> {
                 )
             }
             Outcome::Refused(got) => {
-                let how = history
-                    .model
-                    .end_by(own_token.unwrap_or(sent.token), self.index);
+                let how = match own_token {
+                    Some(token) => history.model.end_by(token, self.index),
+                    None => history.model.loss_by(sent.token, self.index),
+                };
                 same(&got.how(), &how.ok_or("the grant is still live")?)
             }
             Outcome::Left(got) => {
@@ -200,6 +201,10 @@ impl View<'_> {
                                 && event.lease_ms == renewed.lease_ms
                         })
                 }
+                Outcome::Ended(ended) if is_own => {
+                    let how = history.model.loss_by(item.token, self.index);
+                    Some(*ended) == how.map(|how| ended_message(item.token, how))
+                }
                 Outcome::Ended(ended) => Some(*ended) == self.ended_by_value(item.token),
                 Outcome::Unknown(_) => !is_own,
             };
@@ -215,22 +220,6 @@ impl View<'_> {
             Some(ended) if ended.how() == EndedHow::Released => Outcome::Released(v1::Released {}),
             Some(ended) => Outcome::Ended(ended),
             None if is_own => return Err("the grant is still live".into()),
-            None => Outcome::Unknown(v1::Unknown {}),
-        };
-        same(&got.outcome, &Some(expected))
-    }
-
-    pub(super) fn revoke(&self, sent: &v1::RevokeRequest, got: &v1::RevokeResponse) -> Verdict {
-        use revoke_response::Outcome;
-        require(
-            self.state.grant(sent.token).is_none(),
-            "the grant is still live",
-        )?;
-        let expected = match self.ended_by_value(sent.token) {
-            Some(ended) if ended.how() == EndedHow::Revoked => {
-                Outcome::Revoked(v1::Revoked::default())
-            }
-            Some(ended) => Outcome::Ended(ended),
             None => Outcome::Unknown(v1::Unknown {}),
         };
         same(&got.outcome, &Some(expected))
@@ -264,15 +253,20 @@ impl View<'_> {
     }
 
     /// For a caller that has named the token by its value. An ended grant is known by its token alone.
-    fn ended_by_value(&self, value: u64) -> Option<v1::Ended> {
-        let token = v1::Token {
-            value,
-            ..v1::Token::default()
-        };
-        Some(v1::Ended {
-            token: Some(token),
-            how: self.history.model.end_by(value, self.index)?.into(),
-        })
+    pub(super) fn ended_by_value(&self, value: u64) -> Option<v1::Ended> {
+        let how = self.history.model.end_by(value, self.index)?;
+        Some(ended_message(value, how))
+    }
+}
+
+fn ended_message(value: u64, how: EndedHow) -> v1::Ended {
+    let token = v1::Token {
+        value,
+        ..v1::Token::default()
+    };
+    v1::Ended {
+        token: Some(token),
+        how: how.into(),
     }
 }
 
