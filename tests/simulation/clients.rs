@@ -15,9 +15,9 @@ use fencepost_testing::{
         expiry_races, guards,
         inspector::Inspector,
         library_client::LibraryClient,
-        library_tickets, long_waiters, queueing, readers,
+        library_tickets, long_waiters, minimum_holds, queueing, readers,
         requester::Requester,
-        tickets, ttl_changes,
+        revoker, tickets, ttl_changes,
     },
 };
 use tokio::{runtime::Handle, task::JoinSet};
@@ -63,13 +63,11 @@ impl Clients {
             ));
         }
         self.start_special_clients(&mut tasks);
+        if self.rng.fork(3).percent(50) {
+            self.start_revocations(&mut tasks);
+        }
         for (id, process) in (101..).zip(holders) {
-            let holder = LibraryClient {
-                id,
-                recorder: self.recorder.clone(),
-                rng: Rng::new(self.rng.next()),
-            };
-            let run = holder.run(
+            let run = self.holder(id).run(
                 self.environment(),
                 self.endpoints().join(","),
                 self.state.clone(),
@@ -109,14 +107,32 @@ impl Clients {
             tasks.spawn(ttl_changes::run(self.library(), 502, recorder, rng, state));
         }
         if self.rng.fork(2).percent(30) {
-            let holder = LibraryClient {
-                id: LIBRARY_TICKETS,
-                recorder: self.recorder.clone(),
-                rng: Rng::new(self.rng.next()),
-            };
+            let holder = self.holder(LIBRARY_TICKETS);
             let options = Options::default().timeout(Duration::from_secs(4));
             let clients = [options.clone(), options].map(|it| self.library_with(it));
             tasks.spawn(library_tickets::run(holder, clients, self.state.clone()));
+        }
+    }
+
+    fn start_revocations(&mut self, tasks: &mut JoinSet<()>) {
+        let (rng, call_time) = (Rng::new(self.rng.next()), self.control.scenario.call_time());
+        tasks.spawn(revoker::run(
+            self.callers(504),
+            rng,
+            call_time,
+            self.state.clone(),
+        ));
+        if self.rng.percent(50) {
+            let (holder, client) = (self.holder(505), self.library());
+            tasks.spawn(minimum_holds::run(holder, client, self.state.clone()));
+        }
+    }
+
+    fn holder(&mut self, id: u32) -> LibraryClient {
+        LibraryClient {
+            id,
+            recorder: self.recorder.clone(),
+            rng: Rng::new(self.rng.next()),
         }
     }
 

@@ -1,7 +1,7 @@
 //! What the script of a run shares with the world that it runs in.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     sync::{Arc, Mutex, MutexGuard, OnceLock},
     time::Duration,
@@ -65,6 +65,7 @@ pub(crate) struct Control {
     pub(crate) leaving: OnceLock<Host>,
     /// Replace the usual settings of the new machine, from its next start.
     pub(crate) new_node_flags: Mutex<Vec<(&'static str, &'static str)>>,
+    old_nodes: Mutex<BTreeSet<Host>>,
     conditions: Mutex<Vec<Condition>>,
     machines: Mutex<BTreeMap<Host, Machine>>,
 }
@@ -83,6 +84,7 @@ impl Control {
             machines: Mutex::new(machines.collect()),
             leaving: OnceLock::new(),
             new_node_flags: Mutex::default(),
+            old_nodes: Mutex::new(scenario.old_nodes.iter().copied().collect()),
             conditions: Mutex::new(conditions.into_iter().collect()),
             scenario,
         })
@@ -122,6 +124,11 @@ impl Control {
 
     pub(crate) fn conditions(&self) -> MutexGuard<'_, Vec<Condition>> {
         self.conditions.lock().unwrap()
+    }
+
+    /// The hosts whose nodes offer only level 0. A change applies from the next start of the node.
+    pub(crate) fn old_nodes(&self) -> MutexGuard<'_, BTreeSet<Host>> {
+        self.old_nodes.lock().unwrap()
     }
 
     pub(crate) fn machines(&self) -> MutexGuard<'_, BTreeMap<Host, Machine>> {

@@ -14,6 +14,7 @@ mod control;
 mod faults;
 mod filters;
 mod judge;
+mod levels;
 mod log;
 mod members;
 mod network;
@@ -29,6 +30,7 @@ mod search;
 mod steps;
 mod summary;
 mod system;
+mod upgrades;
 mod watches;
 mod world;
 

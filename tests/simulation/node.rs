@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use fencepost_issuer::Level;
 use fencepost_server::{
     config::{Config, Sources},
     simulation::SimulatedDisk,
@@ -32,7 +33,13 @@ impl Node {
         let disk = machine.disk.clone();
         let sources = settings(control, host);
         let snapshot_entries = control.scenario.snapshot_entries;
-        let adjust = move |config: &mut Config| config.snapshot_entries = snapshot_entries;
+        let is_old = control.old_nodes().contains(&host);
+        let adjust = move |config: &mut Config| {
+            config.snapshot_entries = snapshot_entries;
+            if is_old {
+                config.level_max = Level::INITIAL;
+            }
+        };
         let main = machine.serve(sources, adjust, shutdown.clone().cancelled_owned());
         Self {
             main: process.runtime.spawn(main),

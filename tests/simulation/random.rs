@@ -8,16 +8,19 @@ use fencepost_testing::{
     size::short_or_full,
     workload::client::RunState,
 };
+use futures_util::future::join;
 use tokio::time::{sleep, timeout};
 
 use crate::{
     faults::{Fault, Nemesis},
-    judge, log,
+    judge, levels, log,
     members::{self, MemberChange},
     scenario::Scenario,
     script::{POLL_INTERVAL, Script, expect},
     search::Test,
-    steps, watches,
+    steps,
+    upgrades::{self, UpgradeRecord},
+    watches,
 };
 
 /// The number of seeds for each size.
@@ -95,7 +98,7 @@ async fn run(mut script: Script) {
             nemesis.change_members(change).await;
         }
     });
-    let _ = timeout(scenario.fault_time, new_nemesis(&mut script).run()).await;
+    let upgrade = cause_faults(&mut script).await;
     // The other changes leave a healthy majority.
     while scenario.member_change == Some(MemberChange::UnmountedDisks)
         && !member_change.is_finished()
@@ -125,6 +128,7 @@ async fn run(mut script: Script) {
     watches::judge_lost_histories(&history);
     judge::apply_all_checks(&history);
     judge::apply_protocol_checks(&script, &history, healthy);
+    levels::check(&script.control.scenario, &history, &upgrade);
     report_clients(&state);
     if scenario.member_change.is_some() {
         script.check_members().await;
@@ -132,6 +136,21 @@ async fn run(mut script: Script) {
     if scenario.loses_all_disks && !log::has_failed() {
         lose_all_disks(&mut script).await;
     }
+}
+
+/// Old nodes are upgraded during the faults, as far as the time allows.
+async fn cause_faults(script: &mut Script) -> UpgradeRecord {
+    let (nemesis, operator) = (new_nemesis(script), new_nemesis(script));
+    let (scenario, mut record) = (&script.control.scenario, UpgradeRecord::default());
+    let upgrade = async {
+        if !scenario.old_nodes.is_empty() {
+            operator
+                .upgrade_at_random(&script.clients.recorder, &mut record)
+                .await;
+        }
+    };
+    let _ = timeout(scenario.fault_time, join(nemesis.run(), upgrade)).await;
+    record
 }
 
 fn report_clients(state: &RunState) {
@@ -155,7 +174,8 @@ fn list_situations() {
     let faults = Fault::ALL.iter().chain(&Fault::WITHOUT_ELECTION);
     let faults = faults.map(|fault| format!("faults: {fault:?}"));
     let changes = MemberChange::ALL.map(|change| format!("members: {change:?}"));
-    for situation in faults.chain(changes).chain([ALL_DISKS_LOST.into()]) {
+    let others = upgrades::SITUATIONS.into_iter().chain([ALL_DISKS_LOST]);
+    for situation in faults.chain(changes).chain(others.map(String::from)) {
         log::count(&situation, 0);
     }
 }

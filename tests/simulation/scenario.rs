@@ -47,6 +47,8 @@ pub(crate) struct Scenario {
     pub(crate) loses_all_disks: bool,
     /// The nodes on these hosts have the setting `avoid-leading`.
     pub(crate) avoids_leading: Vec<Host>,
+    /// The nodes on these hosts offer only level 0, like those of an older version, until they are upgraded.
+    pub(crate) old_nodes: Vec<Host>,
 }
 
 impl Scenario {
@@ -70,9 +72,11 @@ impl Scenario {
         }
         let fault_stretch = if !is_focused && rng.percent(5) { 6 } else { 1 };
         let can_form_again = member_change.is_none() && !faults.contains(&Fault::ClockStep);
+        let nodes = *rng.pick(&[3, 3, 5]);
+        let is_old = member_change.is_none() && rng.fork(1).percent(20);
         Self {
             seed,
-            nodes: *rng.pick(&[3, 3, 5]),
+            nodes,
             flags,
             snapshot_entries: *rng.pick(match has_lasting_waits {
                 true => &[8][..],
@@ -106,6 +110,7 @@ impl Scenario {
             step_case: None,
             loses_all_disks: can_form_again && rng.percent(20),
             avoids_leading: (1..=5).filter(|_| rng.percent(7)).collect(),
+            old_nodes: (1..=nodes).filter(|_| is_old).collect(),
         }
     }
 

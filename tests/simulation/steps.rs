@@ -1,4 +1,4 @@
-//! One failure at each step of each change of the members or of the leader.
+//! One failure at each step of each change of the members, the leader or the level.
 //!
 //! The windows between two steps are a few milliseconds wide, so random faults miss them. Here each seed names a change, a
 //! step and a fault: one node is lost, or one link is cut in one direction. While the fault lasts, grants must return, by
@@ -6,13 +6,14 @@
 //! the change must complete.
 //!
 //! A step is a moment in which any node logs its progress, queues or syncs a vote or an entry of Raft itself, or applies a
-//! membership.
+//! membership. Finalizing leaves few such traces and is short, so each of its moments is a step.
 
 use std::{
     sync::{Arc, LazyLock, atomic::Ordering},
     time::{Duration, Instant},
 };
 
+use fencepost_issuer::Level;
 use fencepost_testing::{
     history::Outcome, nodes::client::NodeClient, rng::Rng, size::short_or_full,
     test_client::TestClient, workload::client::RunState,
@@ -30,6 +31,7 @@ use crate::{
     scenario::Scenario,
     script::{POLL_INTERVAL, Script, expect},
     search::Test,
+    upgrades::Version,
 };
 
 /// This many seeds in a row try all cases. Later ones repeat them with other timings and kinds of faults.
@@ -57,6 +59,8 @@ enum Change {
     Stop,
     /// The leader hands over because of its disk.
     StuckDisk,
+    /// The operator raises the level of an upgraded cluster.
+    Finalize,
 }
 
 /// Other followers would behave like `Bystander`.
@@ -85,7 +89,7 @@ pub(crate) struct Case {
 }
 
 impl Change {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::ExchangeFollower,
         Self::ExchangeLeader,
         Self::Replace,
@@ -93,6 +97,7 @@ impl Change {
         Self::Transfer,
         Self::Stop,
         Self::StuckDisk,
+        Self::Finalize,
     ];
 
     /// A run fails if the change has more steps without a fault.
@@ -105,6 +110,7 @@ impl Change {
             Self::Transfer => 22,
             Self::Stop => 23,
             Self::StuckDisk => 22,
+            Self::Finalize => 24,
         }
     }
 
@@ -116,7 +122,7 @@ impl Change {
                 (&[Leader, Follower, Bystander, NewMachine], None)
             }
             Self::Move => (&[Leader, Bystander, NewMachine], None),
-            Self::Transfer => (&[Leader, Follower, Bystander], None),
+            Self::Transfer | Self::Finalize => (&[Leader, Follower, Bystander], None),
             Self::Replace => (&[Leader, Follower, Bystander], Some(Follower)),
             Self::Stop | Self::StuckDisk => (&[Leader, Follower, Bystander], Some(Leader)),
         };
@@ -158,6 +164,7 @@ impl Change {
                     .await;
                 log::note(format_args!("the operator's call: {result:?}"));
             }
+            Self::Finalize => nemesis.finalize().await,
             Self::Stop | Self::StuckDisk => {
                 while nemesis.control.leader() == Some(leader) {
                     sleep(POLL_INTERVAL).await;
@@ -208,6 +215,9 @@ pub(crate) fn scenario(seed: u64) -> Scenario {
         replace_after: Some(Duration::from_secs(1)),
         member_change,
         step_case: Some(case),
+        old_nodes: (1..=case.nodes)
+            .filter(|_| case.change == Change::Finalize)
+            .collect(),
         ..quiet(seed)
     }
 }
@@ -231,8 +241,7 @@ fn one_failure_at_any_step_never_costs_the_cluster() {
 pub(crate) async fn run(mut script: Script) {
     let control = Arc::clone(&script.control);
     let case = control.scenario.step_case.unwrap();
-    script.wait_for_cluster().await;
-    script.grant().await;
+    script.prepare().await;
     let leader = control.leader().unwrap();
     let mut followers: Vec<Host> = (1..=case.nodes).filter(|host| *host != leader).collect();
     script.rng.shuffle(&mut followers);
@@ -251,7 +260,7 @@ pub(crate) async fn run(mut script: Script) {
         .change
         .carry_out(script.nemesis.clone(), leader, followers[0]);
     let change = tokio::spawn(change);
-    let steps = wait_for_steps(&control, case.step, || change.is_finished()).await;
+    let steps = wait_for_steps(&control, case, || change.is_finished()).await;
     assert!(
         steps < case.change.steps_max(),
         "raise `steps_max`: {case:?}"
@@ -288,10 +297,11 @@ pub(crate) async fn run(mut script: Script) {
     drop(fault);
     drop(expect("the change completes", change).await.unwrap());
     script.verify().await;
+    script.assert_newest_level().await;
 }
 
-/// Returns how many steps it has seen: `count`, or fewer if the change was complete before.
-async fn wait_for_steps(control: &Control, count: u32, is_complete: impl Fn() -> bool) -> u32 {
+/// Returns how many steps it has seen: those of the case, or fewer if the change was complete before.
+async fn wait_for_steps(control: &Control, case: Case, is_complete: impl Fn() -> bool) -> u32 {
     /// The followers learn of the last commit after the operator.
     const AFTERMATH: Duration = Duration::from_millis(200);
     /// The first byte of an entry with a command.
@@ -309,10 +319,10 @@ async fn wait_for_steps(control: &Control, count: u32, is_complete: impl Fn() ->
         (log::info_lines(), unsynced, memberships)
     };
     let (mut last, mut steps, mut end) = (observe(), 0, None);
-    while steps < count && end.is_none_or(|end| Instant::now() < end) {
+    while steps < case.step && end.is_none_or(|end| Instant::now() < end) {
         sleep(control.scenario.step).await;
         let now = observe();
-        steps += u32::from(now != last);
+        steps += u32::from(now != last || (case.change == Change::Finalize && end.is_none()));
         last = now;
         end = end.or(is_complete().then(|| Instant::now() + AFTERMATH));
     }
@@ -338,6 +348,23 @@ async fn collect_grants(mut client: TestClient, state: RunState) -> Vec<(String,
 }
 
 impl Script {
+    /// Waits for the first grant, and upgrades the old nodes.
+    async fn prepare(&mut self) {
+        self.wait_for_cluster().await;
+        self.grant().await;
+        let old_nodes = &self.control.scenario.old_nodes;
+        if !old_nodes.is_empty() {
+            self.nemesis.install(old_nodes, Version::New).await;
+            self.grant().await;
+            self.wait_until_caught_up().await;
+        }
+    }
+
+    async fn assert_newest_level(&self) {
+        let status = self.status(self.control.leader().unwrap()).await;
+        assert_eq!(status.level, Level::NEWEST.get());
+    }
+
     /// Does what the nodes ask for if a move has left them without a quorum.
     pub(crate) async fn confirm_move_if_blocked(&mut self, id: Host) {
         let is_blocked = timeout(Duration::from_secs(4), self.grant()).await.is_err();

@@ -7,6 +7,7 @@ mod frozen_waiters;
 mod invalid_calls;
 mod late_nodes;
 mod leases;
+mod levels;
 mod members;
 mod moves;
 mod one_network;
@@ -16,6 +17,7 @@ mod readiness;
 mod reads;
 mod refused_changes;
 mod restarts;
+mod revocations;
 mod round_trips;
 mod slow_disks;
 mod snapshots;
@@ -73,6 +75,7 @@ pub(crate) fn quiet(seed: u64) -> Scenario {
         sync_time: Duration::from_millis(2),
         member_change: None,
         avoids_leading: Vec::new(),
+        old_nodes: Vec::new(),
         ..Scenario::new(seed)
     }
 }

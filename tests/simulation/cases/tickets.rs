@@ -23,10 +23,10 @@ use crate::{
     script::{Script, expect},
 };
 
-const RESOURCE: &str = "ledger";
+pub(super) const RESOURCE: &str = "ledger";
 
 /// Much longer than a call needs to reach the leader, and shorter than an election timeout.
-const SLOW_SYNC: Duration = ms(100);
+pub(super) const SLOW_SYNC: Duration = ms(100);
 
 struct Ticket {
     request: LockRequest,
@@ -60,7 +60,7 @@ impl Receiver {
 
 impl Script {
     /// It opens its connection with a read, so that a later call needs only one message.
-    async fn client_at(&mut self, host: Host) -> TestClient {
+    pub(super) async fn client_at(&mut self, host: Host) -> TestClient {
         let mut client = self.clients.test_client(host.into());
         client.prefer(host.into()).inspect(RESOURCE).await;
         client.prefer(host.into());
@@ -85,7 +85,7 @@ impl Script {
     }
 
     /// Returns once the waiter is in the queue. The task returns its token.
-    async fn add_waiter(&mut self, leader: Host) -> JoinHandle<u64> {
+    pub(super) async fn add_waiter(&mut self, leader: Host) -> JoinHandle<u64> {
         let mut client = self.client_at(leader).await;
         let mut request = client.waiting_request(RESOURCE, "waiter", LONG, LONG);
         let waiter = tokio::spawn(async move { acquire(&mut client, &mut request).await });
@@ -292,6 +292,22 @@ fn a_ticket_that_ends_after_the_check_yields_only_a_free_resource() {
                 None => assert!(token(first) > ticket.token),
             }
         }
+        script.verify().await;
+    });
+}
+
+/// The revocation is in the log, but not applied, when the first resume is checked.
+#[test]
+fn a_ticket_with_a_pending_revocation_is_not_resumed() {
+    check(quiet, |mut script| async move {
+        let [leader, followers @ ..] = script.start().await;
+        let ticket = script.ticket().await;
+        let mut first = script.receiver(&ticket, leader).await;
+        let mut second = script.receiver(&ticket, followers[0]).await;
+        let refused = script.race_with_revocation(leader, ticket.token, first.resume());
+        assert_refused(&refused.await, EndReason::Revoked);
+        assert_refused(&second.resume().await, EndReason::Revoked);
+        script.assert_pending(leader, ticket.token).await;
         script.verify().await;
     });
 }
