@@ -12,6 +12,7 @@ use crate::{
         Host, PEER_PORT,
     },
     filters::Filter,
+    log,
     scenario::Scenario,
     script::{Script, check_ready, expect},
     search::Test,
@@ -271,7 +272,9 @@ fn a_follower_that_is_too_far_for_the_timeouts_names_the_settings() {
 
         // The cause must not give way to its effect, that the leader has no quorum.
         let _down = script.control.impose([Killed(near)]);
-        sleep(2 * MEASURED).await;
+        // Later, the two remaining nodes may elect a leader by chance.
+        let has_noticed = || log::contains("has no contact with a majority");
+        script.until("the far node notices", has_noticed).await;
         assert!(script.why_no_part(far).await.contains("--election-min"));
     });
 }
