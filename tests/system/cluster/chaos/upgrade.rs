@@ -2,10 +2,13 @@
 //!
 //! In each mixed cluster, each version leads, sends a snapshot to the other, adds and removes a voter of the other, and hands
 //! over to it. While an old node leads, a new one must serve every call of the JSON API, and claim a grant from the queue.
+//! No call may add a command to the log that the last release lacks, until an operator finalizes the upgrade.
 
-use std::{env, fs, time::Duration};
+use std::{env, fs, process::Command, time::Duration};
 
-use fencepost::{Client, Options, ReleaseOutcome};
+use fencepost::{Client, HeldLock, Options, ReleaseOutcome};
+use fencepost_issuer::Level;
+use fencepost_proto::v1::begin_revocation_response;
 use fencepost_testing::{
     binary::clean_command,
     history::{
@@ -15,9 +18,11 @@ use fencepost_testing::{
     library_locks::{hold_lock, record_lease_check},
     nodes::{Cluster, default_binary},
     rng::Rng,
+    running::Running,
     waiting::{TIMEOUT, eventually},
 };
 use serde_json::Value;
+use tonic::{Code, Status};
 
 use super::{
     nemesis::{GRANTS_BETWEEN_FAULTS, Nemesis},
@@ -68,6 +73,8 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
                         if is_leader_old {
                             call_over_http(nemesis, id, leader, follower).await;
                         }
+                        assert_cannot_finalize(nemesis.cluster).await;
+                        assert_cannot_begin_revocation(nemesis.cluster, &locks[0].1).await;
                         send_snapshot(nemesis, leader, follower).await;
                         guest += 1;
                         add_and_remove(nemesis, guest, if is_leader_old { &new } else { &old })
@@ -80,6 +87,7 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
                     record_lease_check(recorder, *id, held);
                 }
             }
+            assert_cannot_begin_revocation(nemesis.cluster, &locks[0].1).await;
         }
         for (id, held) in locks {
             let token = held.token().value().get();
@@ -101,14 +109,7 @@ async fn the_commands_of_the_last_release_work_with_new_nodes() {
     cluster.start_all();
     let follower = cluster.wait_until_ready().await % 3 + 1;
     let run = |arguments: &[&str]| {
-        let output = clean_command(old_binary())
-            .env(
-                "FENCEPOST_ENDPOINTS",
-                cluster.layout.client_address(follower).to_string(),
-            )
-            .args(arguments)
-            .output()
-            .unwrap();
+        let output = old_command(&cluster, follower, arguments).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     };
@@ -136,6 +137,87 @@ async fn the_commands_of_the_last_release_work_with_new_nodes() {
     run(&["hold", "jobs", "--wait", "30s", "--", "true"]);
     run(&["hold", "catalog", "--shared", "--", "true"]);
     run(&["cluster", "status"]);
+}
+
+#[tokio::test]
+#[ignore = "needs the last release in FENCEPOST_OLD_BINARY; `.ci/run upgrade` builds one"]
+async fn a_finalized_cluster_revokes_a_holder_of_the_last_release() {
+    let mut cluster = Cluster::patient().await;
+    for node in cluster.initial_members() {
+        cluster.use_binary(node, old_binary());
+    }
+    cluster.start_and_grant().await;
+    cluster.use_default_join();
+    for node in cluster.initial_members() {
+        assert_cannot_finalize(&cluster).await;
+        assert_eq!(cluster.terminate(node).await, 0);
+        cluster.use_binary(node, default_binary());
+        cluster.start(node);
+        cluster.wait_until_ready().await;
+    }
+    let leader = cluster.wait_until_ready().await;
+    let node = cluster.client(leader).with_deadline(TIMEOUT);
+    let finalized = node.finalize().await.unwrap();
+    assert_eq!(
+        (finalized.level, finalized.already),
+        (Level::NEWEST.get(), false)
+    );
+
+    let start = |arguments: &[&str]| Running::start(&mut old_command(&cluster, leader, arguments));
+    let mut watch = start(&["watch", "jobs", "--output", "json"]);
+    eventually("the watch has begun", TIMEOUT, async || {
+        node.try_grant("jobs/probe", 600_000).await?;
+        watch.printed().contains("granted").then_some(())
+    })
+    .await;
+    let job = "echo working; exec sleep 600";
+    let mut hold = start(&["hold", "jobs", "--ttl", "10s", "--", "sh", "-c", job]);
+    hold.wait_for("working");
+    let grant = node.inspect("jobs").await.unwrap().grant.unwrap();
+    let token = grant.token.unwrap().value;
+    let outcome = node.begin_revocation("jobs", token).await.unwrap().outcome;
+    let is_pending = matches!(
+        outcome,
+        Some(begin_revocation_response::Outcome::Pending(_))
+    );
+    assert!(is_pending, "{outcome:?}");
+
+    assert_eq!(hold.end().code(), Some(124), "{}", hold.printed());
+    assert!(hold.printed().contains("revoked"), "{}", hold.printed());
+    assert!(watch.wait_for("revoked").contains(&token.to_string()));
+    let next = cluster.wait_for_grant(leader, "jobs").await;
+    watch.wait_for(&next.to_string());
+}
+
+/// An old node knows neither call. A new one refuses it, or passes on the answer of its old leader.
+#[track_caller]
+fn assert_refused(result: Result<(), Status>) {
+    let status = result.expect_err("a refusal");
+    let codes = [Code::Unimplemented, Code::FailedPrecondition];
+    assert!(codes.contains(&status.code()), "{status:?}");
+}
+
+async fn assert_cannot_finalize(cluster: &Cluster) {
+    for node in cluster.initial_members() {
+        let node = cluster.client(node).with_deadline(TIMEOUT);
+        assert_refused(node.finalize().await.map(drop));
+    }
+}
+
+async fn assert_cannot_begin_revocation(cluster: &Cluster, held: &HeldLock) {
+    let (resource, token) = (held.resource().as_str(), held.token().value().get());
+    for node in cluster.initial_members() {
+        let node = cluster.client(node).with_deadline(TIMEOUT);
+        assert_refused(node.begin_revocation(resource, token).await.map(drop));
+    }
+}
+
+/// A command of the last release that knows only this node.
+fn old_command(cluster: &Cluster, node: u64, arguments: &[&str]) -> Command {
+    let mut command = clean_command(old_binary());
+    let address = cluster.layout.client_address(node).to_string();
+    command.env("FENCEPOST_ENDPOINTS", address).args(arguments);
+    command
 }
 
 fn old_binary() -> String {
