@@ -5,7 +5,7 @@ use std::time::Instant;
 use fencepost_core::token::TokenValue;
 use fencepost_issuer::{Command, Finish, Outcome, RenewOutcome, Renewal, Replica};
 use fencepost_proto::{
-    failure::Failure,
+    failure::{Effect, Failure, Reason},
     v1::{self, renew_outcome::Outcome as Wire},
 };
 use futures_util::future::join_all;
@@ -79,6 +79,7 @@ impl Backend {
             items.map(|(one, _)| one.renewal).collect()
         };
         let ordinary = live(false);
+        let has_ordinary = !ordinary.is_empty();
         let mut renewed = if ordinary.is_empty() {
             Vec::new().into_iter()
         } else {
@@ -89,7 +90,7 @@ impl Backend {
                 .into_iter()
         };
         let mut finished = match can_finish {
-            true => Box::pin(self.finish(live(true), deadline))
+            true => Box::pin(self.finish(live(true), has_ordinary, deadline))
                 .await?
                 .into_iter(),
             false => Vec::new().into_iter(),
@@ -111,10 +112,12 @@ impl Backend {
         })
     }
 
-    /// Proposes each last renewal as an entry, because it may pass its lock on.
+    /// Proposes each last renewal as an entry, because it may pass its lock on. `has_renewed` says whether the other items
+    /// of the call are in the log.
     async fn finish(
         &self,
         renewals: Vec<Renewal>,
+        has_renewed: bool,
         deadline: Instant,
     ) -> Result<Vec<RenewOutcome>, CallError> {
         let proposals = renewals.into_iter().map(async |renewal| {
@@ -128,7 +131,18 @@ impl Backend {
                 other => Err(outcome_mismatch(&other)),
             }
         });
-        join_all(proposals).await.into_iter().collect()
+        let results = join_all(proposals).await;
+        let is_refused = |result: &Result<_, CallError>| match result {
+            Ok(_) => false,
+            Err(CallError::NotLeader(_)) => true,
+            Err(CallError::Failed(failure)) => failure.effect == Effect::None,
+        };
+        // The error of one item must not claim that the whole call had no effect.
+        if results.iter().any(is_refused) && (has_renewed || !results.iter().all(is_refused)) {
+            let message = "the leader refused some of the renewals, but the others may have taken effect: retry";
+            return Err(Failure::new(Reason::UnknownOutcome, message).into());
+        }
+        results.into_iter().collect()
     }
 
     /// Returns whether one of the renewals is the first of a grant from the queue.
