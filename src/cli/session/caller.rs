@@ -54,6 +54,10 @@ impl NextStep {
         Self::new(advice, command.collect::<Vec<_>>().join(" "))
     }
 
+    pub(crate) fn with_option(self, option: &str) -> Self {
+        Self::new(self.advice, format!("{} {option}", self.command))
+    }
+
     /// Adds the advice and the command to `failure`, as hints.
     pub(crate) fn add_to(&self, failure: Failure) -> Failure {
         failure

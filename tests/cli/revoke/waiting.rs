@@ -109,3 +109,36 @@ async fn many_revocations_begin_together_and_the_wait_ignores_other_grants() {
     let parts = ["Revoked 3 of 3 grants.\nNot included: 1 grant made after"];
     assert_contains(&expect_code(second, 0), &parts);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_advised_repetitions_leave_the_next_holder_alone() {
+    let site = Site::start().await;
+    site.take("jobs/dead", "1h").await;
+    let live = site.take("jobs/live", "1h").await;
+    let mut first = site.begin("--prefix jobs/ --yes");
+    first.wait_for("repeat the command with --pending --now");
+    site.run(&format!("release jobs/live {live} -H ann")).await;
+    let next = site.take("jobs/live", "1h").await;
+    first.signal(Signal::INT);
+    assert_contains(
+        &expect_code(first, 130),
+        &["revoke --prefix jobs/ --yes --pending"],
+    );
+
+    let forced = site
+        .text("revoke --prefix jobs/ --yes --pending --pending --now")
+        .await;
+    assert_contains(&forced, &["Revoked 1 of 1 grant."]);
+    let left = site.json("list").await;
+    assert_eq!(left["grants"].as_array().unwrap().len(), 1, "{left}");
+    assert_eq!(left["grants"][0]["token"], next);
+}
+
+#[tokio::test]
+async fn the_name_of_a_semaphore_leads_to_the_command_for_its_slot() {
+    let site = Site::start().await;
+    let token = site.take("pool/slots/0", "1h").await;
+    assert_contains(&site.text("inspect pool").await, &[&token]);
+    let refused = site.run(&format!("revoke pool {token}")).await;
+    refused.assert_reports(&format!("fencepost revoke pool/slots/0 {token}"));
+}

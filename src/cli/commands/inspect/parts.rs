@@ -48,7 +48,10 @@ fn shared_text(name: &str, lock: &SharedLock) -> String {
 }
 
 fn semaphore_text(name: &str, semaphore: &Semaphore) -> String {
-    let mut lines: Vec<_> = semaphore.holders.iter().map(slot_held_by).collect();
+    let holders = semaphore.holders.iter();
+    let mut lines: Vec<_> = holders
+        .map(|grant| format!("{}, with token {}", slot_held_by(grant), grant.token))
+        .collect();
     if semaphore.waiting > 0 {
         lines.push(format!(
             "{} waiting; to see who, run: fencepost inspect {}",

@@ -220,7 +220,7 @@ async fn wait_for_holders(
     progress.show(format!(
         "The revocation of {} is pending.\n{}",
         pluralize(first.count, "grant"),
-        first.announcement("the holders")
+        first.announcement("the holders", "--pending --now")
     ));
     let (mut shown_count, mut shown_at) = (first.count, client.now());
     let read = async || -> Result<Pending, Error> {

@@ -38,7 +38,7 @@ impl<'a> ListedGrants<'a> {
         let ends = [page.older.last(), page.newer.last()];
         self.is_past_last = !ends.into_iter().flatten().all(is_counted);
         page.older
-            .retain(|grant| is_counted(grant) && self.selection.has_holder(&grant.holder));
+            .retain(|grant| is_counted(grant) && self.selection.has_grant(grant));
         Ok(Some(page.older))
     }
 

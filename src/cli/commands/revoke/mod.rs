@@ -41,7 +41,7 @@ holder, and a guard accepts the revoked token until it has seen a higher one.
 
 With --prefix or --caller, the command lists the grants, shows a summary and asks. It revokes only those that \
 it has listed: later grants stay, and so do waiters. So stop a program that leaks locks first. After Ctrl-C or \
-a failure, run the command again.
+a failure, run the command again. The next holders may have the locks by then, and --pending leaves them out.
 
 Examples:
   fencepost inspect nightly-report                # shows the holder and the token
@@ -53,7 +53,7 @@ Examples:
 pub(crate) struct Args {
     /// Name of the resource
     #[arg(required_unless_present_any = ["prefix", "caller"])]
-    #[arg(conflicts_with_all = ["prefix", "caller", "yes", "dry_run"])]
+    #[arg(conflicts_with_all = ["prefix", "caller", "pending", "yes", "dry_run"])]
     resource: Option<ResourceName>,
     /// Token of the grant, as printed by `fencepost inspect`; later grants are not affected
     #[arg(required_unless_present_any = ["prefix", "caller"])]

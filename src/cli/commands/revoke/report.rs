@@ -113,7 +113,9 @@ impl<'a> Report<'a> {
                 )
             }
             Stop::Waiting(end) => {
-                let (outcome, failure) = end.into_failure();
+                let next =
+                    NextStep::repeat("To wait again, and leave the next holders alone, run:");
+                let (outcome, failure) = end.into_failure(&next.with_option("--pending"));
                 let _ = caller.print(&self.account(), &self.json(Some(outcome)));
                 return failure;
             }

@@ -1,5 +1,6 @@
 //! The grants that `--prefix` and `--caller` select.
 
+use fencepost::LiveGrant;
 use fencepost_core::resource::{Holder, ResourceName};
 use serde::Serialize;
 
@@ -14,6 +15,10 @@ pub(super) struct Selection {
     /// both must match
     #[arg(long, value_name = "NAME", value_parser = parse_caller)]
     caller: Option<String>,
+    /// With --prefix or --caller: only grants whose revocation is pending, and so not the next holders of their locks
+    #[arg(long, overrides_with = "pending")]
+    #[serde(skip)]
+    pending: bool,
 }
 
 impl Selection {
@@ -26,6 +31,10 @@ impl Selection {
         self.caller.as_deref()
     }
 
+    pub(super) fn has_grant(&self, grant: &LiveGrant) -> bool {
+        self.has_holder(&grant.holder) && (!self.pending || grant.revocation.is_some())
+    }
+
     pub(super) fn has_holder(&self, holder: &Holder) -> bool {
         self.caller.is_none() || caller_of(holder) == self.caller()
     }
@@ -36,7 +45,8 @@ impl Selection {
         let given = options
             .into_iter()
             .filter_map(|(name, value)| Some(format!("{name} {}", quote(value.as_ref()?))));
-        given.collect::<Vec<_>>().join(" ")
+        let pending = self.pending.then(|| "--pending".to_owned());
+        given.chain(pending).collect::<Vec<_>>().join(" ")
     }
 }
 

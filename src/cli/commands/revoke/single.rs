@@ -58,7 +58,8 @@ pub(super) async fn run(
     let human = match (&report.pending, report.already) {
         (Some(_), _) => format!("Revoked the grant of {name} with token {token}. It has ended."),
         (None, false) => format!("Revoked the grant of {name} with token {token}."),
-        (None, true) => format!("The grant of {name} with token {token} was already revoked."),
+        // The cluster knows only the token of an ended grant, and not its resource.
+        (None, true) => format!("The grant with token {token} was already revoked."),
     };
     let json = RevokedJson {
         action: grant.json("revoked"),
@@ -91,7 +92,7 @@ async fn revoke(
     }
     let failure = caller.report_error(&error, &NextStep::repeat(REPEAT_ADVICE));
     Err(match error.kind() {
-        ErrorKind::Refused => explain_shared(failure, caller, grant, revoker).await,
+        ErrorKind::Refused => explain_part(failure, caller, grant, revoker).await,
         _ => failure,
     })
 }
@@ -113,7 +114,7 @@ async fn wait_for_end(
         } else {
             "is pending"
         },
-        pending.announcement(revocation.holder.as_str())
+        pending.announcement(revocation.holder.as_str(), "--now")
     ));
     let read = async || -> Result<Pending, Error> {
         let live = caller.client.inspect(grant.resource).await?.grant;
@@ -123,7 +124,8 @@ async fn wait_for_end(
     };
     let waited = wait::until_ended(&caller.client, pending, &mut signals, read).await;
     waited.map_err(|end| {
-        let (outcome, failure) = end.into_failure();
+        let next = NextStep::repeat("To wait again, repeat the command:");
+        let (outcome, failure) = end.into_failure(&next);
         if caller.output == OutputFormat::Json {
             // The exit code must say why the wait has ended, also if Ctrl-C has ended the reader.
             let _ = caller.print("", &grant.json(outcome));
@@ -132,19 +134,22 @@ async fn wait_for_end(
     })
 }
 
-/// Adds the right command if the token belongs to a shared lock, which `inspect` shows under the name of the lock.
-async fn explain_shared(
+/// Adds the right command if the token belongs to a shared lock or a semaphore, which `inspect` shows under its name.
+async fn explain_part(
     failure: Failure,
     caller: &Caller,
     target: &TargetGrant<'_>,
     revoker: Revoker<'_>,
 ) -> Failure {
-    let grants = queue::find_shared_grants(caller, target.resource).await;
+    let shared = queue::find_shared_grants(caller, target.resource).await;
+    let slots = queue::find_slot_holders(caller, target.resource).await;
+    let shared = shared.all().map(|grant| ("a shared lock", grant));
+    let mut parts = shared.chain(slots.iter().map(|grant| ("a semaphore", grant)));
     let (name, token) = (target.name(), target.token);
     let now = if revoker.now { " --now" } else { "" };
-    match grants.all().find(|grant| grant.token.value() == token) {
-        Some(grant) => failure.hint(format_args!(
-            "{name} is a shared lock, so name the holder's resource: fencepost revoke {} {token}{now}",
+    match parts.find(|(_, grant)| grant.token.value() == token) {
+        Some((kind, grant)) => failure.hint(format_args!(
+            "{name} is {kind}, so name the holder's resource: fencepost revoke {} {token}{now}",
             quote(grant.resource.as_str())
         )),
         None => failure,

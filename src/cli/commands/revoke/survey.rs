@@ -43,11 +43,11 @@ impl Survey {
         while let Some(page) = scan.next(client).await? {
             read.set(read.get() + page.older.len() + page.newer.len());
             for grant in page.newer {
-                survey.newer += u64::from(selection.has_holder(&grant.holder));
+                survey.newer += u64::from(selection.has_grant(&grant));
             }
             for grant in page.older {
                 survey.count_caller(&grant);
-                if selection.has_holder(&grant.holder) {
+                if selection.has_grant(&grant) {
                     survey.add(grant);
                 }
             }

@@ -43,15 +43,17 @@ impl Pending {
         }
     }
 
-    /// Returns the lines that announce the wait for `holders`.
-    pub(super) fn announcement(self, holders: &str) -> String {
+    /// Returns the lines that announce the wait for `holders`. The `options` make a repetition end these grants at once.
+    pub(super) fn announcement(self, holders: &str, options: &str) -> String {
         let mut text = format!(
             "Waiting for {holders} to stop, for up to {}. Ctrl-C ends only the wait.\n\
              A dead holder, or a client of 0.1.10, may keep its lock until then.",
             duration::human(self.remaining)
         );
         if self.remaining > LONG_LEASE {
-            text += "\nIf you know that the work has stopped, repeat the command with --now.";
+            text += &format!(
+                "\nIf you know that the work has stopped, repeat the command with {options}."
+            );
         }
         text
     }
@@ -67,8 +69,8 @@ pub(super) enum WaitEnd {
 }
 
 impl WaitEnd {
-    /// Returns `outcome` for the JSON, and the failure.
-    pub(super) fn into_failure(self) -> (&'static str, Failure) {
+    /// Returns `outcome` for the JSON, and the failure. `next` says how to wait again.
+    pub(super) fn into_failure(self, next: &NextStep) -> (&'static str, Failure) {
         let (outcome, code, why) = match self {
             Self::Signal(code) => ("interrupted", code, "interrupted".to_owned()),
             Self::Failed(error) => ("pending", UNKNOWN_OUTCOME, error.to_string()),
@@ -80,7 +82,6 @@ impl WaitEnd {
         let failure = Failure::new(code, format_args!("stopped waiting: {why}")).hint(
             "The revocation stays: a revoked lock passes on when its holder releases it, or when its lease ends.",
         );
-        let next = NextStep::repeat("To wait again, repeat the command:");
         (outcome, next.add_to(failure))
     }
 }
