@@ -113,7 +113,7 @@ class Leadership:
                     self._stop(error)
 
     def _serve_term(self, lease: fencepost.Lease) -> None:
-        """Returns when the work has returned, or the lease is lost for another reason than a closing client."""
+        """Returns when the work has returned, or the lease is lost in a way that frees the lock."""
         lease.on_lost(partial(self._count_down, lease))
         # In the first term, this shuts the previous leader out. In a later one, it fails if another leader came between.
         fence = self._fence or Fence(token=lease.token, resource=lease.resource, issuer=lease.issuer)
@@ -123,7 +123,7 @@ class Leadership:
             lease.check()
             self._fence, self._lease = fence, lease
             self._changed.notify_all()
-            self._changed.wait_for(lambda: self._has_returned or not _is_still_renewed(lease))
+            self._changed.wait_for(lambda: self._has_returned or not _keeps_others_out(lease))
 
     def _count_down(self, lease: fencepost.Lease, loss: fencepost.LeaseLostError) -> None:
         """Stops the work after a loss, unless a new term begins in time. The client calls it in a new thread."""
@@ -141,12 +141,12 @@ class Leadership:
                 self._hold.cancel()  # This ends only a wait. A lock stays until the work has returned.
 
 
-def _is_still_renewed(lease: fencepost.Lease) -> bool:
-    """A closing client keeps the lock until the block ends, which must not be before the work has returned."""
+def _keeps_others_out(lease: fencepost.Lease) -> bool:
+    """After a close or a revocation, the lock stays until the block ends. That must not be before the work has returned."""
     try:
         lease.check()
     except fencepost.LeaseLostError as loss:
-        return loss.cause == "closed"
+        return loss.cause in ("closed", "revoked")
     return True
 
 

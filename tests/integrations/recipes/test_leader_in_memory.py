@@ -126,6 +126,26 @@ def test_revocation_of_a_later_term_stops_the_work(candidate: Candidate) -> None
     candidate.await_live(runs=2)
 
 
+def test_revoked_leader_releases_only_after_its_work(candidate: Candidate, monkeypatch: pytest.MonkeyPatch) -> None:
+    order: list[str] = []
+    work, release = candidate.work, fencepost.Hold.__exit__
+
+    def stop_slowly(leadership: leader.Leadership) -> None:
+        try:
+            work(leadership)
+        finally:
+            time.sleep(0.5)
+            order.append("returned")
+
+    monkeypatch.setattr(candidate, "work", stop_slowly)
+    monkeypatch.setattr(fencepost.Hold, "__exit__", lambda *arguments: order.append("released") or release(*arguments))
+    candidate.ttl = LONG_TTL
+    candidate.elect()
+    candidate.cluster.revoke("leader")
+    candidate.await_live(runs=2)
+    assert order == ["returned", "released"]
+
+
 def test_take_over_of_a_later_term_stops_the_work(candidate: Candidate) -> None:
     candidate.ttl = LONG_TTL
     candidate.elect()
