@@ -92,10 +92,8 @@ pub(crate) fn commands_before_queues() -> Vec<(&'static str, Command)> {
         revocation: Revocation::default(),
         stamped_at_ms: STAMP_MS,
     };
-    let revocation = Revocation {
-        reason: "on fire".parse().ok(),
-        operator: None,
-    };
+    let mut with_reason = revoke.clone();
+    with_reason.revocation.reason = "on fire".parse().ok();
     let raise = RaiseFloor {
         above: 1_000_000,
         stamped_at_us: STAMP_MS * 1_000,
@@ -124,14 +122,8 @@ pub(crate) fn commands_before_queues() -> Vec<(&'static str, Command)> {
                 stamped_at_ms: STAMP_MS,
             }),
         ),
-        ("command revoke", Command::Revoke(revoke.clone())),
-        (
-            "command revoke with reason",
-            Command::Revoke(Revoke {
-                revocation,
-                ..revoke
-            }),
-        ),
+        ("command revoke", Command::Revoke(revoke)),
+        ("command revoke with reason", Command::Revoke(with_reason)),
         ("command raise_floor", Command::RaiseFloor(raise)),
     ]
 }

@@ -67,8 +67,8 @@ impl Machine {
 
     /// Ends a live grant and settles its request id. Returns the resource, which is free now.
     ///
-    /// A grant with a pending revocation ends as revoked, whatever ends it. It keeps the reason and the operator of that
-    /// revocation, if it has them.
+    /// A grant with a pending revocation ends as revoked, whatever ends it. Without a `revocation`, it keeps the
+    /// reason and the operator of the pending one.
     pub(super) fn end_grant(
         &mut self,
         at: LogId,
@@ -86,7 +86,7 @@ impl Machine {
         let (how, revocation) = match grant.stage {
             GrantStage::RevocationPending => (
                 EndedHow::Revoked,
-                self.revocations.remove(token).or(revocation),
+                revocation.or(self.revocations.remove(token)),
             ),
             GrantStage::Working | GrantStage::Finished => (how, revocation),
         };

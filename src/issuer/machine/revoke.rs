@@ -4,7 +4,7 @@
 //! still trust its lease. The mark is checked wherever a grant could outlast that lease: in a renewal, and in an acquire of
 //! the same holder.
 
-use fencepost_core::grant::{EndedHow, GrantStage};
+use fencepost_core::grant::{EndedHow, GrantStage, Revocation};
 
 use super::Machine;
 use crate::revocations::{charged_bytes, shared};
@@ -21,7 +21,17 @@ impl Machine {
             if live.grant.resource != revoke.resource {
                 return Ok(RevokeOutcome::OtherResource);
             }
-            let revocation = shared(&revoke.revocation);
+            // The operator who cuts a pending revocation short answers for that.
+            let Revocation { reason, operator } = revoke.revocation.clone();
+            let pending = self
+                .revocations
+                .get(revoke.token)
+                .cloned()
+                .unwrap_or_default();
+            let revocation = shared(&Revocation {
+                reason: reason.or(pending.reason),
+                operator: operator.or(pending.operator),
+            });
             let resource =
                 self.end_grant(at, revoke.token, EndedHow::Revoked, revocation, events)?;
             self.grant_to_head(at, &resource, revoke.stamped_at_ms, events)?;

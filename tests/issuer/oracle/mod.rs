@@ -236,7 +236,7 @@ impl Oracle {
             token: grant.token,
             how,
             renewals: grant.renewals,
-            revocation: grant.revocation.clone().or(revocation),
+            revocation: stages::merge(revocation, grant.revocation.clone()),
         });
     }
 

@@ -12,6 +12,19 @@ pub(super) fn texts(revoke: &Revoke) -> Option<Arc<Revocation>> {
     (reason.is_some() || operator.is_some()).then(|| Arc::new(revoke.revocation.clone()))
 }
 
+/// Each text of the later revocation replaces that of the pending one.
+pub(super) fn merge(
+    later: Option<Arc<Revocation>>,
+    pending: Option<Arc<Revocation>>,
+) -> Option<Arc<Revocation>> {
+    let both: Vec<_> = later.into_iter().chain(pending).collect();
+    let revocation = Revocation {
+        reason: both.iter().find_map(|it| it.reason.clone()),
+        operator: both.iter().find_map(|it| it.operator.clone()),
+    };
+    (!both.is_empty()).then(|| Arc::new(revocation))
+}
+
 /// The memory charged for a revocation: 128 bytes, and its texts.
 pub(super) fn bytes(Revocation { reason, operator }: &Revocation) -> u64 {
     let reason = reason.iter().map(|it| it.as_str().len());
