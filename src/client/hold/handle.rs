@@ -130,7 +130,7 @@ impl HeldLock {
 
     /// Until when the lease certainly lives, on the clock of [`Client::now`]: the time at which the last
     /// acknowledged renewal was sent, plus the lease. Until then the cluster grants the resource to no other holder,
-    /// unless an operator revokes the grant or the same holder acquires the resource again. A renewal with a shorter
+    /// unless an operator revokes the grant with `--now`, or the same holder acquires the resource again. A renewal with a shorter
     /// [`ttl`](crate::Renewal::ttl) moves this time back, but only if this client sends it.
     ///
     /// `None` after the lock is lost. Also `None` before the first renewal if the start of the lease is not
@@ -184,7 +184,8 @@ impl HeldLock {
     /// poll checks the clock first, so a loss during a suspension of the machine is noticed immediately.
     ///
     /// Two losses are only noticed at the next renewal: an operator revoked the grant, or the same holder
-    /// acquired the resource in another process.
+    /// acquired the resource in another process. Without `--now`, a revoked lock is kept until it is released or
+    /// dropped, or until its lease ends.
     ///
     /// If the start of the lease is not known, the lease may expire before the first renewal arrives, so the
     /// guarantee begins when the lock is [claimed](Self::claimed). Without an acknowledged renewal, the lock is
