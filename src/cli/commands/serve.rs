@@ -11,7 +11,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 use fencepost_core::secrets::hide_certain;
 use fencepost_server::{
     config::{
-        Config, ConfigErrors, Sources, is_blank, report,
+        Config, ConfigErrors, Sources, VariableMistakes, is_blank, report,
         settings::{CONFIG_ENV, SETTINGS, Setting, SettingKind},
     },
     node::{self, Addresses, Listeners, NodeError, NodeErrorKind},
@@ -149,25 +149,7 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let sources = args.sources.with_environment(variables);
-    let mistakes = sources.mistakes();
-    let mut of_variables = mistakes.warnings;
-    let config = match load_config(sources, file.as_deref()) {
-        Ok(config) if mistakes.misspellings.is_empty() => config,
-        // A node with data must start all the same, because its cluster may need it.
-        Ok(config) if !args.check && !is_blank(&config.data_dir) => {
-            of_variables.extend(mistakes.misspellings.iter().map(ToString::to_string));
-            config
-        }
-        refused => {
-            // An unknown variable may be why a setting is missing. The exit code must not depend on this output.
-            let _ = console::warn(of_variables);
-            let mut errors = ConfigErrors(mistakes.misspellings);
-            errors
-                .0
-                .extend(refused.err().into_iter().flat_map(|it| it.0));
-            return Err(node_failure(&errors.into()));
-        }
-    };
+    let (config, of_variables) = check_config(sources, file.as_deref(), args.check)?;
     if args.check {
         io::stdout().lock().write_all(report(&config).as_bytes())?;
         let of_unit = file
@@ -221,6 +203,30 @@ pub(crate) fn run(args: Args) -> exit::CommandResult {
 }
 
 /// Reads the configuration file, and validates all settings together.
+/// Returns the configuration, and the warnings about the variables.
+fn check_config(
+    sources: Sources,
+    file: Option<&Path>,
+    is_check: bool,
+) -> Result<(Config, Vec<String>), Failure> {
+    let VariableMistakes {
+        mut misspellings,
+        mut warnings,
+    } = sources.mistakes();
+    match load_config(sources, file) {
+        // A node with data must start all the same, because its cluster may need it.
+        Ok(config) if misspellings.is_empty() || !(is_check || is_blank(&config.data_dir)) => {
+            warnings.extend(misspellings.iter().map(ToString::to_string));
+            return Ok((config, warnings));
+        }
+        Ok(_) => {}
+        Err(errors) => misspellings.extend(errors.0),
+    }
+    // An unknown variable may be why a setting is missing. The exit code must not depend on this output.
+    let _ = console::warn(warnings);
+    Err(node_failure(&ConfigErrors(misspellings).into()))
+}
+
 fn load_config(mut sources: Sources, file: Option<&Path>) -> Result<Config, ConfigErrors> {
     if let Some(path) = file {
         sources = sources

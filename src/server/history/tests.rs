@@ -23,7 +23,7 @@ fn ended(index: u64) -> Event {
         token: token(index),
         how: EndedHow::Released,
         renewals: 0,
-        reason: None,
+        revocation: None,
     }
 }
 

@@ -82,7 +82,7 @@ fn check_eviction(resource: &ResourceName, reason: LossReason) -> CommandResult 
         LossReason::Ended(EndedHow::Revoked | EndedHow::Superseded) => Err(Failure::new(
             LEASE_LOST,
             format!(
-                "the command has succeeded, but another holder may have had {resource} during its work: {reason}"
+                "the command has succeeded, but {resource} was revoked or taken over during its work: {reason}"
             ),
         )),
         _ => Ok(()),

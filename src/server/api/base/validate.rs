@@ -438,7 +438,7 @@ mod tests {
             resource: "r".to_owned(),
             holder: "h".to_owned(),
             token: 1,
-            ttl_ms: 0,
+            ..v1::RenewItem::default()
         };
         let with = |bad: v1::RenewItem| {
             renew(&v1::RenewRequest {

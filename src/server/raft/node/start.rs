@@ -138,7 +138,6 @@ impl StartedRaft {
         let (proposer, pass_proposals) =
             Proposer::new(raft(), local(), disk(), leader.clone(), view(), gate);
         let transfers = Transfers::new(raft(), local(), disk(), network(), live.clone(), reason());
-        let reads = Arc::new(reads);
         let levels = Levels::new(
             local(),
             live.clone(),
@@ -147,7 +146,6 @@ impl StartedRaft {
             reads.clone(),
             view(),
         );
-        let levels = Arc::new(levels);
         let members = MemberChanges::new(
             raft(),
             identity,

@@ -69,8 +69,8 @@ impl Levels {
         proposer: Arc<Proposer>,
         reads: Arc<ReadBarrier>,
         view: StateView,
-    ) -> Self {
-        Self {
+    ) -> Arc<Self> {
+        Arc::new(Self {
             was_blank: local.cluster().is_none(),
             local,
             live,
@@ -79,7 +79,7 @@ impl Levels {
             reads,
             view,
             proposed: Mutex::new(Level::INITIAL),
-        }
+        })
     }
 
     /// Checks that a new member, which supports the levels up to `level_max`, can apply the log. Keep the guard until the

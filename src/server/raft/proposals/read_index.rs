@@ -56,9 +56,12 @@ impl ReadBarrier {
         local: Arc<LocalNode>,
         liveness: Arc<Liveness>,
         leader: Arc<CurrentLeader>,
-    ) -> (Self, impl Future<Output = ()>) {
+    ) -> (Arc<Self>, impl Future<Output = ()>) {
         let (waiting, queue) = mpsc::channel(QUEUE_LEN_MAX);
-        (Self { leader, waiting }, run(raft, local, liveness, queue))
+        (
+            Arc::new(Self { leader, waiting }),
+            run(raft, local, liveness, queue),
+        )
     }
 
     /// Waits until the state on this node includes everything that was acknowledged before this call.

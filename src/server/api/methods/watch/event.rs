@@ -1,9 +1,6 @@
 //! Converts events to protobuf.
 
-use fencepost_core::{
-    grant::{EndedHow, LeftHow},
-    resource::{Holder, ResourceName},
-};
+use fencepost_core::grant::{EndedHow, LeftHow};
 use fencepost_issuer::Event;
 use fencepost_proto::v1::{Revocation, WatchEvent, WatchEventKind};
 
@@ -11,8 +8,10 @@ use crate::api::methods::issuer::revocation_message;
 
 /// Returns `None` for events that a watch does not report.
 pub(super) fn to_message(event: &Event, at_unix_ms: u64) -> Option<WatchEvent> {
+    // A mark or a floor has no holder, and does not matter to clients that wait for a grant.
+    let (resource, holder) = event.resource().zip(event.holder())?;
     let Revocation { reason, operator } = revocation_message(event.revocation());
-    let about = |kind: WatchEventKind, resource: &ResourceName, holder: &Holder| WatchEvent {
+    let about = |kind: WatchEventKind| WatchEvent {
         kind: kind.into(),
         resource: resource.to_string(),
         holder: holder.to_string(),
@@ -23,8 +22,6 @@ pub(super) fn to_message(event: &Event, at_unix_ms: u64) -> Option<WatchEvent> {
     };
     Some(match event {
         Event::Granted {
-            resource,
-            holder,
             token,
             lease,
             after_wait,
@@ -33,54 +30,26 @@ pub(super) fn to_message(event: &Event, at_unix_ms: u64) -> Option<WatchEvent> {
             token: Some((*token).into()),
             lease_ms: lease.as_ms(),
             after_wait: *after_wait,
-            ..about(WatchEventKind::Granted, resource, holder)
+            ..about(WatchEventKind::Granted)
         },
-        Event::Renewed {
-            resource,
-            holder,
-            token,
-            ttl,
-            ..
-        } => WatchEvent {
+        Event::Renewed { token, ttl, .. } => WatchEvent {
             token: Some((*token).into()),
             lease_ms: ttl.as_ms(),
-            ..about(WatchEventKind::Renewed, resource, holder)
+            ..about(WatchEventKind::Renewed)
         },
-        Event::Ended {
-            resource,
-            holder,
-            token,
-            how,
-            ..
-        } => WatchEvent {
+        Event::Ended { token, how, .. } => WatchEvent {
             token: Some((*token).into()),
-            ..about(ended_kind(*how), resource, holder)
+            ..about(ended_kind(*how))
         },
-        Event::RevocationPending {
-            resource,
-            holder,
-            token,
-            ..
-        } => WatchEvent {
+        Event::RevocationPending { token, .. } => WatchEvent {
             token: Some((*token).into()),
-            ..about(WatchEventKind::RevocationPending, resource, holder)
+            ..about(WatchEventKind::RevocationPending)
         },
-        Event::Queued {
-            resource,
-            holder,
-            position,
-            ..
-        } => WatchEvent {
+        Event::Queued { position, .. } => WatchEvent {
             position: *position,
-            ..about(WatchEventKind::Queued, resource, holder)
+            ..about(WatchEventKind::Queued)
         },
-        Event::Left {
-            resource,
-            holder,
-            how,
-            ..
-        } => about(left_kind(*how), resource, holder),
-        // A mark matters to guards, not to clients that wait for a grant.
+        Event::Left { how, .. } => about(left_kind(*how)),
         Event::FloorRaised { .. } | Event::Admitted { .. } => return None,
     })
 }

@@ -148,7 +148,7 @@ mod tests {
                     token,
                     how: fencepost_core::grant::EndedHow::Released,
                     renewals: 0,
-                    reason: None,
+                    revocation: None,
                 }
             }
         };
