@@ -59,6 +59,8 @@ test("close waits for no hold around its caller, and for no lease past its deadl
   const inner = () => client.hold("inner", () => setImmediate().then(() => client.close()));
   await assert.rejects(client.hold("outer", inner), CLOSED);
   for (const resource of ["outer", "inner"]) assert.equal((await cluster.client().inspect(resource)).grant, undefined);
+  // The client ends in the background, and must do so before the clock steps back.
+  await client.close();
 });
 
 test("after its own close, work keeps its lease, and the other locks are free", BOUNDED, async (t) => {

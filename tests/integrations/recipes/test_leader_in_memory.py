@@ -5,6 +5,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any
 from unittest.mock import Mock
 
 import fencepost
@@ -137,8 +138,12 @@ def test_revoked_leader_releases_only_after_its_work(candidate: Candidate, monke
             time.sleep(0.5)
             order.append("returned")
 
+    def record_release(*arguments: Any) -> None:
+        order.append("released")
+        release(*arguments)
+
     monkeypatch.setattr(candidate, "work", stop_slowly)
-    monkeypatch.setattr(fencepost.Hold, "__exit__", lambda *arguments: order.append("released") or release(*arguments))
+    monkeypatch.setattr(fencepost.Hold, "__exit__", record_release)
     candidate.ttl = LONG_TTL
     candidate.elect()
     candidate.cluster.revoke("leader")
