@@ -404,7 +404,7 @@ async fn a_revocation_that_only_the_release_shows_is_no_success() {
             .await;
             let files = tempfile::tempdir().unwrap();
             let printed = expect_code(hold(&node, options, script, files.path()), code);
-            assert_eq!(printed.contains("another holder"), code == 124, "{printed}");
+            assert_eq!(printed.contains("taken over"), code == 124, "{printed}");
             assert!(!printed.contains("cannot release"), "{printed}");
         }
     }
