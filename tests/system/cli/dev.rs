@@ -62,6 +62,13 @@ async fn a_restart_continues_with_the_data() {
     assert!(again.end().success(), "{}", again.printed());
 }
 
+/// On a busy machine, the nodes add warnings, which do not count.
+#[track_caller]
+fn assert_fits_on_a_screen(printed: &str) {
+    let lines = printed.lines().filter(|line| !line.contains(" WARN "));
+    assert!(lines.count() < 24, "{printed}");
+}
+
 #[test]
 fn the_printed_commands_work() {
     let (directory, port) = (scratch::in_memory(), ports::free_for_dev());
@@ -74,7 +81,7 @@ fn the_printed_commands_work() {
     let export =
         export.expect("the endpoints are printed, because the ports are not the default ones");
     // A terminal has 24 lines, of which the last one has the cursor.
-    assert!(printed.lines().count() < 24, "{printed}");
+    assert_fits_on_a_screen(&printed);
     let program = binary::path();
     let tries = printed
         .lines()
@@ -121,7 +128,7 @@ fn a_secured_cluster_knows_its_callers() {
     let mut dev = dev(directory.path(), &["--tls", "--port", &port.to_string()]);
     dev.wait_for(READY);
     let printed = dev.printed();
-    assert!(printed.lines().count() < 24, "{printed}");
+    assert_fits_on_a_screen(&printed);
     let lines = printed.lines().filter(|line| line.starts_with("  "));
     let commands: Vec<_> = lines
         .filter(|line| {

@@ -293,7 +293,7 @@ async fn with_join_a_single_node_keeps_its_cluster_and_forms_no_other() {
     let token = cluster.wait_for_grant(1, "held").await;
     let volume = cluster.lose_volume(1);
     start_with_join(&mut cluster, 1);
-    wait_until_not_ready(&cluster, 1, "its data directory is missing").await;
+    wait_until_not_ready(&cluster, 1, "mount the volumes with its data").await;
     assert_stays_blank(&cluster, 1).await;
     cluster.kill(1);
     cluster.restore_data(1, &volume);
