@@ -394,13 +394,13 @@ impl Model {
         }
     }
 
-    /// Returns the resource. A pending revocation decides how the grant ends, and why if it has a reason.
+    /// Returns the resource. A pending revocation decides how the grant ends, and why unless `reason` says so.
     fn end(&mut self, token: u64, how: EndedHow, reason: &str) -> String {
         let live = self.step.state.grant(token).unwrap();
         let pending = live.message.revocation.clone();
         let (how, reason) = match &pending {
-            Some(pending) if pending.reason.is_empty() => (EndedHow::Revoked, reason),
-            Some(pending) => (EndedHow::Revoked, pending.reason.as_str()),
+            Some(pending) if reason.is_empty() => (EndedHow::Revoked, pending.reason.as_str()),
+            Some(_) => (EndedHow::Revoked, reason),
             None => (how, reason),
         };
         let end = v1::GrantEnd {
