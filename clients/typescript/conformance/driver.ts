@@ -229,6 +229,12 @@ async function inspect({ id, resource }: Command, reader = client): Promise<void
   emit("inspected", id, { token: grant?.token.toString() ?? null, holder: grant?.holder ?? null, waiters });
 }
 
+async function list({ id, prefix }: Command): Promise<void> {
+  const grants = [];
+  for await (const grant of client.list(prefix)) grants.push(grant);
+  emit("listed", id, { grants });
+}
+
 /** A second client resumes the ticket of the current holder, and keeps the lock until the driver ends. */
 async function supersede({ id, resource }: Command): Promise<void> {
   const rival = memory!.client();
@@ -271,6 +277,8 @@ async function run(command: Command): Promise<void> {
       return cycle(command);
     case "inspect":
       return inspect(command);
+    case "list":
+      return list(command);
     case "follow":
       return follow(command);
     case "observe":

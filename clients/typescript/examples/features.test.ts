@@ -64,6 +64,14 @@ test("watch the leader", async () => {
   assert.deepEqual(names, ["worker-1"]);
 });
 
+test("list the locks under a prefix", async () => {
+  cluster.occupy("workers/b", "host-2");
+  cluster.occupy("workers/a", "host-1");
+  const members = [];
+  for await (const { resource, holder } of client.list("workers/")) members.push(`${resource} on ${holder}`);
+  assert.deepEqual(members, ["workers/a on host-1", "workers/b on host-2"]);
+});
+
 test("semaphore", async () => {
   cluster.occupy("exports/slots/0"); // Another process has one of the two slots.
   await client.holdSlot("exports", 2, { waitMs: 60_000 }, async (lease) => {

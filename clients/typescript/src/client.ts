@@ -13,6 +13,7 @@ import { changes, follow, type CurrentHolder } from "./holders.js";
 import { withJson } from "./json.js";
 import { DETACH, MARK_FAILED, MOVE_AT_MOST, REMAINING_MS, RUNNING_OUT } from "./lease.js";
 import type { GrantKey, HeldLease, Lease } from "./lease.js";
+import { liveGrants, type LiveGrant } from "./listing.js";
 import { CLUSTER_REPLACED } from "./loss.js";
 import { HOLDER_START_CHARS, ownerOf, validOwner } from "./owner.js";
 import { AdmitCall } from "./register.js";
@@ -25,7 +26,7 @@ import { SlotSearch, validSemaphore } from "./slots.js";
 import { withEffect } from "./status.js";
 import { checkIssuer, formatTicket, parseTicket, refusalOf, type Ticket } from "./ticket.js";
 import { TRANSPORT, type CallParameters, type Transport } from "./transport.js";
-import { checkOptions, checkSignal, TTL_MS_MIN, validDuration, validName } from "./validate.js";
+import { checkOptions, checkPrefix, checkSignal, TTL_MS_MIN, validDuration, validName } from "./validate.js";
 
 const TTL_MS_DEFAULT = 30_000;
 /** With a lower default, a slow grant could expire before it arrives. */
@@ -395,6 +396,26 @@ export class Client {
         withJson({ token: grant.token.value, holder: grant.holder, remainingMs: Number(grant.remainingMs) }),
       waiters: queue,
     };
+  }
+
+  /**
+   * Yields the held locks whose names begin with `prefix`, in the order of their UTF-8 bytes. "" matches all.
+   *
+   * It reads a page when the loop reaches it, each with the client's timeout. So a long list is not a snapshot: it has
+   * each lock that was held the whole time, and may lack one that was acquired or released meanwhile.
+   */
+  async *list(prefix: string, options: CallOptions = {}): AsyncGenerator<LiveGrant, void, undefined> {
+    checkOptions(options, ["signal"]);
+    checkPrefix(prefix);
+    const grants = liveGrants((page) =>
+      this.#cancellable([options.signal], (signal) =>
+        this.#session.transport.call(Issuer.method.list, () => ({ prefix, ...page }), { signal }),
+      ),
+    );
+    for await (const grant of grants) {
+      options.signal?.throwIfAborted();
+      yield grant;
+    }
   }
 
   /**

@@ -35,7 +35,12 @@ export function sortedResources(resources: unknown): string[] {
   if (names.length < 1 || names.length > RESOURCES_MAX) {
     throw new InvalidArgumentError("resources", `must be 1 to ${RESOURCES_MAX} different names, not ${names.length}`);
   }
-  return names.sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+  return names.sort(compareNames);
+}
+
+/** Compares by UTF-8 bytes. JavaScript's own order differs for characters beyond U+FFFF. */
+export function compareNames(a: string, b: string): number {
+  return Buffer.compare(Buffer.from(a), Buffer.from(b));
 }
 
 export async function acquireAll(

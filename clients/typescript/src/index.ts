@@ -20,6 +20,7 @@ export type { LeaseGroup } from "./group.js";
 export type { ExclusiveLeaseHandle, LeaseGroupHandle, LeaseHandle } from "./handle.js";
 export type { CurrentHolder } from "./holders.js";
 export type { Lease } from "./lease.js";
+export type { LiveGrant } from "./listing.js";
 export type { ClientOptions } from "./settings.js";
 export type { ExclusiveLease } from "./shared-lock.js";
 

@@ -4,6 +4,7 @@ import { nowMs } from "./clock.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type * as v1 from "./gen/fencepost/v1/issuer_pb.js";
 import type { Hold, Session } from "./hold.js";
+import { pages } from "./listing.js";
 import { PrefixWatch } from "./prefix-watch.js";
 import { isRetryable } from "./status.js";
 import type { CallParameters } from "./transport.js";
@@ -41,14 +42,15 @@ export class Reader {
   /** Returns the grants of all pages. A node weighs a List by the size that it asks for. */
   async list(prefix: string, pageSize: number, signal: AbortSignal, afterToken = 0n): Promise<Listing> {
     const { transport } = this.session;
-    const request = { prefix, pageSize, pageToken: "", afterToken };
+    const read = (pageToken: string) => {
+      const request = () => ({ prefix, pageSize, pageToken, afterToken });
+      return this.#repeat((limits) => transport.call(Issuer.method.list, request, limits), signal);
+    };
     const listing: Listing = { grants: [], header: undefined };
-    do {
-      const page = await this.#repeat((limits) => transport.call(Issuer.method.list, () => request, limits), signal);
+    for await (const page of pages(read)) {
       listing.grants.push(...page.grants);
       listing.header ??= page.header;
-      request.pageToken = page.nextPageToken;
-    } while (request.pageToken);
+    }
     return listing;
   }
 

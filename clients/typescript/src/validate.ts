@@ -11,7 +11,7 @@ const TOKEN_MAX = 2n ** 63n - 1n;
 export type NameKind = keyof typeof NAME_CHARS_MAX;
 
 export function validName(kind: NameKind, name: unknown, field: string = kind, max = NAME_CHARS_MAX[kind]): string {
-  if (typeof name !== "string" || name === "" || name.length > 2 * max || [...name].length > max) {
+  if (typeof name !== "string" || name === "" || isLonger(name, max)) {
     throw new InvalidArgumentError(field, `must be a string of 1 to ${max} characters`);
   }
   if (/[\p{Control}\p{Surrogate}]/u.test(name)) {
@@ -21,6 +21,19 @@ export function validName(kind: NameKind, name: unknown, field: string = kind, m
     throw new InvalidArgumentError(field, "must not begin or end with whitespace");
   }
   return name;
+}
+
+/** Unlike a name, a prefix may be empty, or end with a space. */
+export function checkPrefix(prefix: unknown): void {
+  const max = NAME_CHARS_MAX.resource;
+  if (typeof prefix !== "string" || isLonger(prefix, max))
+    throw new InvalidArgumentError("prefix", `must be a string of at most ${max} characters`);
+  if (/\p{Surrogate}/u.test(prefix)) throw new InvalidArgumentError("prefix", "must not contain unpaired surrogates");
+}
+
+/** Counts Unicode scalars, but does not copy a huge string to do so. */
+function isLonger(text: string, max: number): boolean {
+  return text.length > 2 * max || [...text].length > max;
 }
 
 /** Returns whole milliseconds, rounded up. */

@@ -8,6 +8,7 @@ import { after, nowMs } from "../clock.js";
 import type { AdmitRequest, AdmitResponseSchema } from "../gen/fencepost/v1/guard_pb.js";
 import { EndedHow, LeftHow, WatchEventKind } from "../gen/fencepost/v1/issuer_pb.js";
 import type * as v1 from "../gen/fencepost/v1/issuer_pb.js";
+import { compareNames } from "../group.js";
 import type { GrantKey } from "../lease.js";
 import { sharedLockOf } from "../shared-lock.js";
 import { StatusError } from "../status.js";
@@ -128,10 +129,14 @@ export class MemoryIssuer {
     };
   }
 
-  list(prefix: string): MessageInitShape<typeof v1.ListResponseSchema> {
-    const held = [...this.#locks].filter(([resource]) => resource.startsWith(prefix));
-    const grants = held.map(([resource, lock]) => grantOf(resource, lock));
-    return { header: { appliedIndex: this.#history.index }, grants };
+  /** The token of a page is the last resource of the page before. */
+  list({ prefix, pageSize, pageToken }: v1.ListRequest): MessageInitShape<typeof v1.ListResponseSchema> {
+    const rest = [...this.#locks.keys()]
+      .filter((resource) => resource.startsWith(prefix) && compareNames(resource, pageToken) > 0)
+      .sort(compareNames);
+    const grants = rest.slice(0, pageSize).map((resource) => grantOf(resource, this.#locks.get(resource)!));
+    const nextPageToken = rest.length > pageSize ? rest[pageSize - 1] : "";
+    return { header: { appliedIndex: this.#history.index }, grants, nextPageToken };
   }
 
   admit({ issuer, resource, token, once }: AdmitRequest): MessageInitShape<typeof AdmitResponseSchema> {

@@ -105,7 +105,7 @@ export class MemoryTransport implements Transport {
       case Issuer.method.inspect.name:
         return this.issuer.inspect((request as v1.InspectRequest).resource, (request as v1.InspectRequest).holder);
       case Issuer.method.list.name:
-        return this.issuer.list((request as v1.ListRequest).prefix);
+        return this.issuer.list(request as v1.ListRequest);
       case Guard.method.admit.name:
         return this.issuer.admit(request as AdmitRequest);
       default:
