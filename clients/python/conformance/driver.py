@@ -143,6 +143,9 @@ class Threads:
     async def inspect(self, resource):
         return await asyncio.to_thread(self.client.inspect, resource)
 
+    async def live_grants(self, prefix: str) -> list[fencepost.LiveGrant]:
+        return await asyncio.to_thread(list, self.client.list(prefix))
+
     async def detach(self, lease: fencepost.Lease, keep: float) -> str:
         return await asyncio.to_thread(lease.detach, keep)
 
@@ -198,6 +201,9 @@ class Tasks:
         return hold
 
     enter_one_of_many = enter
+
+    async def live_grants(self, prefix: str) -> list[fencepost.LiveGrant]:
+        return [grant async for grant in self.client.alist(prefix)]
 
     def cancel(self, block):
         block.task.cancel()
@@ -378,6 +384,13 @@ class Driver:
 
     async def inspect(self, id, resource):
         self._describe(id, await self.style.inspect(resource))
+
+    async def list(self, id: str, prefix: str) -> None:
+        grants = [
+            {"resource": grant.resource, "holder": grant.holder, "token": str(grant.token)}
+            for grant in await self.style.live_grants(prefix)
+        ]
+        emit("listed", id=id, grants=grants)
 
     async def observe(self, id, resource):
         self._describe(id, await self.observer.ainspect(resource))

@@ -78,6 +78,13 @@ def test_watch_the_leader(cluster: MemoryCluster, client: Client) -> None:
     assert names == ["worker-1"]
 
 
+def test_list_the_locks_under_a_prefix(client: Client) -> None:
+    with client.hold("workers/b") as b, client.hold("workers/a") as a, client.hold("reports"):
+        # With asyncio: `async for grant in client.alist("workers/")`
+        workers = [(grant.resource, grant.token) for grant in client.list("workers/")]
+    assert workers == [("workers/a", a.token), ("workers/b", b.token)]
+
+
 def test_semaphore(client: Client) -> None:
     with client.hold_slot("exports", 2) as first, client.hold_slot("exports", 2) as second:
         assert (first.resource, second.resource) == ("exports/slots/0", "exports/slots/1")

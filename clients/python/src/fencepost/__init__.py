@@ -39,6 +39,7 @@ __all__ = [
     "Lease",
     "LeaseGroup",
     "LeaseLostError",
+    "LiveGrant",
     "NotAcquiredError",
     "TicketRefusedError",
     "current_lease",
@@ -50,6 +51,7 @@ if TYPE_CHECKING:
     from ._group import GroupHold
     from ._hold import Hold
     from ._holders import CurrentHolder, Holders
+    from ._live_grants import LiveGrant
     from ._shared_hold import ExclusiveHold
 else:
 

@@ -2,7 +2,7 @@
 
 import math
 import weakref
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Literal, NoReturn, ParamSpec, TypeVar, overload
@@ -18,6 +18,7 @@ from ._group import GroupHold
 from ._hold import Hold, finish
 from ._holders import CurrentHolder, Holders
 from ._limits import Duration, Limits
+from ._live_grants import LiveGrant, page_reads
 from ._operation import Operation, Services
 from ._owner import TicketSearch
 from ._resume import ResumeHold, TicketRelease, TicketRenewal
@@ -37,6 +38,7 @@ __all__ = [
     "Hold",
     "Holders",
     "Inspection",
+    "LiveGrant",
     "current_lease",
 ]
 
@@ -431,6 +433,21 @@ class Client:
     async def ainspect(self, resource: str) -> Inspection:
         """`inspect` for asyncio."""
         return await self._arun(_Inspect(resource))
+
+    def list(self, prefix: str) -> Iterator[LiveGrant]:
+        """Iterates over the held locks whose names begin with `prefix`, sorted by name.
+
+        It reads a page only when the loop needs it, so the loop can raise `CallFailedError`. The
+        result is no snapshot: a lock that is acquired or released meanwhile may or may not appear.
+
+        Args:
+            prefix: Up to 160 characters. An empty prefix lists all locks.
+        """
+        return (grant for read in page_reads(prefix) for grant in self._run(read))
+
+    def alist(self, prefix: str) -> AsyncIterator[LiveGrant]:
+        """`list` for `async for`."""
+        return (grant for read in page_reads(prefix) for grant in await self._arun(read))
 
     def admit(self, token: Token, *, once: bool = False) -> None:
         """Presents a lease or a `Fence` to the cluster's guard register, which raises its mark.

@@ -238,8 +238,7 @@ class _MemoryConnection(Connection):
             case guard_pb2.AdmitRequest():
                 response = self._admit(request)
             case pb.ListRequest():
-                states = map(self._inspect, self._names(request.prefix))
-                response = pb.ListResponse(grants=[s.grant for s in states if s.HasField("grant")])
+                response = self._list(request)
             case _:
                 assert isinstance(request, StatusRequest)
                 response = StatusResponse(floor=1, in_touch=True)
@@ -260,6 +259,15 @@ class _MemoryConnection(Connection):
 
     def _names(self, prefix: str) -> list[str]:
         return sorted(name for name in list(self._cluster.resources) if name.startswith(prefix))
+
+    def _list(self, request: pb.ListRequest) -> pb.ListResponse:
+        """The token of a page is the last resource of the previous one."""
+        names = (name for name in self._names(request.prefix) if name > request.page_token)
+        grants = (state.grant for state in map(self._inspect, names) if state.HasField("grant"))
+        page = pb.ListResponse(grants=itertools.islice(grants, request.page_size))
+        if next(grants, None):
+            page.next_page_token = page.grants[-1].resource
+        return page
 
     async def _acquire(self, request: pb.AcquireRequest) -> pb.AcquireResponse:
         claim = _Claim(pb.AcquireRequest.FromString(request.SerializeToString()))

@@ -13,6 +13,7 @@ SECONDS_MAX = 24 * 60 * 60
 
 _NOT_ASYNC = "must not be async; pass a function that calls asyncio.run_coroutine_threadsafe"
 _FORBIDDEN = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+_SURROGATE = re.compile(r"[\ud800-\udfff]")
 
 
 def name(field: str, value: object, chars_max: int = RESOURCE_CHARS_MAX) -> str:
@@ -26,6 +27,17 @@ def name(field: str, value: object, chars_max: int = RESOURCE_CHARS_MAX) -> str:
         raise InvalidArgumentError(field, "must be valid Unicode without control characters")
     if value != value.strip():
         raise InvalidArgumentError(field, "must not begin or end with whitespace")
+    return value
+
+
+def prefix(value: object) -> str:
+    if not isinstance(value, str):
+        raise InvalidArgumentError("prefix", f"must be a str, not {type(value).__name__}")
+    if len(value) > RESOURCE_CHARS_MAX:
+        reason = f"must have at most {RESOURCE_CHARS_MAX} characters, not {len(value)}"
+        raise InvalidArgumentError("prefix", reason)
+    if _SURROGATE.search(value):
+        raise InvalidArgumentError("prefix", "must be valid Unicode")
     return value
 
 
