@@ -61,6 +61,25 @@ func ExampleClient_Inspect() {
 	// Output: true 0
 }
 
+func ExampleClient_List() {
+	cluster := fenceposttest.NewIsolatedCluster()
+	defer cluster.Close()
+	ctx, client := context.Background(), cluster.Client()
+	cluster.Occupy("workers/b")
+	cluster.Occupy("workers/a")
+	cluster.Occupy("reports")
+
+	for grant, err := range client.List(ctx, "workers/") {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(grant.Resource) // It also has the Holder and the Token.
+	}
+	// Output:
+	// workers/a
+	// workers/b
+}
+
 // Each call is one term. To stay a candidate, call it again after a loss.
 func ExampleClient_Lead() {
 	cluster := fenceposttest.NewIsolatedCluster()

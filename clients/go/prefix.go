@@ -35,9 +35,7 @@ func newListing(header *pb.ResponseHeader) *listing {
 // list reads all pages of the grants below a prefix. It changes the page token of the request.
 func (h *hold) list(ctx context.Context, request *pb.ListRequest, retryEnd time.Time) (found *listing, _ error) {
 	for {
-		result, err := h.read(ctx, "List", retryEnd, func(ctx context.Context, conn *connection) (response, error) {
-			return conn.List(ctx, request)
-		})
+		result, err := h.read(ctx, "List", retryEnd, sendList(request))
 		if err != nil {
 			return nil, err
 		}

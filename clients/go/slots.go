@@ -23,8 +23,8 @@ const (
 
 const (
 	maxSemaphoreName = name.MaxResource - len(slotsInfix+queueSuffix)
-	// slotsPage has room for all slots and the queue lock. A larger page would weigh more in a node's limits.
-	slotsPage = 100
+	// slotsPage has room for all slots and the queue lock.
+	slotsPage = cheapPage
 	// arrivalTries is how many races a caller may lose before it queues, where it cannot starve.
 	arrivalTries = 4
 	// maxRacersPerSlot is how many callers of one client may want each slot before a second try is futile.

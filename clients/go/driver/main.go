@@ -363,6 +363,18 @@ func (c command) inspect(client *fencepost.Client) {
 	c.emit("inspected", f)
 }
 
+func (c command) list(client *fencepost.Client) {
+	grants := []fencepost.LiveGrant{}
+	for grant, err := range client.List(context.Background(), c.Prefix) {
+		if err != nil {
+			c.fail(err)
+			return
+		}
+		grants = append(grants, grant)
+	}
+	c.emit("listed", fields{"grants": grants})
+}
+
 // supersede takes a lock over, with a ticket that it builds from the holder's grant.
 func (c command) supersede(client *fencepost.Client) {
 	state, err := client.Inspect(context.Background(), c.Resource)
@@ -486,6 +498,8 @@ func main() {
 			jobs[c.ID].cancel()
 		case "inspect":
 			go c.inspect(client)
+		case "list":
+			go c.list(client)
 		case "occupy":
 			c.emit("occupied", fields{"token": strconv.FormatInt(memory.Occupy(c.Resource), 10)})
 		case "supersede":

@@ -4,6 +4,7 @@ package fenceposttest_test
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -44,6 +45,28 @@ func TestWaitersGetTheLockInOrderUnlessTheyLeave(t *testing.T) {
 			t.Errorf("the order is %v", order)
 		}
 	})
+}
+
+func TestListReadsPagesInByteOrder(t *testing.T) {
+	cluster := fenceposttest.NewIsolatedCluster()
+	defer cluster.Close()
+	cluster.Occupy("q")
+	var want, got []fencepost.LiveGrant
+	for i := range 1200 {
+		resource := fmt.Sprintf("p/%04d", i)
+		want = append(want, fencepost.LiveGrant{Resource: resource, Holder: "occupied", Token: cluster.Occupy(resource)})
+	}
+	for grant, err := range cluster.Client().List(t.Context(), "p/") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		cluster.Revoke("p/0099") // The first page has it already.
+		cluster.Revoke("p/0100")
+		got = append(got, grant)
+	}
+	if want = slices.Delete(want, 100, 101); !slices.Equal(got, want) {
+		t.Errorf("got %d grants, which differ from the expected %d", len(got), len(want))
+	}
 }
 
 func TestOccupyTakesTheLockFromItsHolder(t *testing.T) {

@@ -36,7 +36,7 @@ func (c connection) Invoke(ctx context.Context, method string, request, reply an
 	case *pb.InspectRequest:
 		result = c.inspect(request.Resource, request.Holder)
 	case *pb.ListRequest:
-		result = c.list(request.Prefix)
+		result = c.list(request)
 	case *pb.AdmitRequest:
 		result = c.admit(request)
 	default:

@@ -253,15 +253,24 @@ func (s *issuer) inspect(resource, holder string) *pb.InspectResponse {
 	return &pb.InspectResponse{Grant: held, Queue: uint32(len(l.queue)), Position: uint32(position)}
 }
 
-func (s *issuer) list(prefix string) *pb.ListResponse {
+// list returns one page. The token of the next page is the last resource of this one.
+func (s *issuer) list(request *pb.ListRequest) *pb.ListResponse {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	result := &pb.ListResponse{}
+	var resources []string
 	for resource := range s.locks {
-		if strings.HasPrefix(resource, prefix) && s.expire(resource) != nil {
-			g := s.locks[resource].grant
-			result.Grants = append(result.Grants, &pb.Grant{Resource: resource, Holder: g.holder, Token: &pb.Token{Value: g.token}})
+		if strings.HasPrefix(resource, request.Prefix) && resource > request.PageToken && s.expire(resource) != nil {
+			resources = append(resources, resource)
 		}
+	}
+	slices.Sort(resources)
+	result := &pb.ListResponse{}
+	if size := int(request.PageSize); len(resources) > size {
+		resources, result.NextPageToken = resources[:size], resources[size-1]
+	}
+	for _, resource := range resources {
+		g := s.locks[resource].grant
+		result.Grants = append(result.Grants, &pb.Grant{Resource: resource, Holder: g.holder, Token: &pb.Token{Value: g.token}})
 	}
 	return result
 }
