@@ -219,6 +219,7 @@ public final class Driver {
           case "hold_many" -> holdMany();
           case "cycle" -> cycle();
           case "inspect" -> inspect(client);
+          case "list" -> list();
           case "follow" -> follow();
           case "observe" -> inspect(observer);
           case "occupy" ->
@@ -471,6 +472,17 @@ public final class Driver {
           state.holder().orElse(null),
           "waiters",
           state.waiters());
+    }
+
+    private void list() throws InterruptedException {
+      try {
+        finish("listed", "grants", client.list(text("prefix")).toList());
+      } catch (CallFailedException e) {
+        if (Thread.interrupted()) {
+          throw new InterruptedException();
+        }
+        throw e;
+      }
     }
 
     private boolean isHeld() {

@@ -15,6 +15,7 @@ import fencepost.client.Holders;
 import fencepost.client.Lease;
 import fencepost.client.LeaseGroup;
 import fencepost.client.LeaseLostException;
+import fencepost.client.LiveGrant;
 import fencepost.client.MemoryCluster;
 import fencepost.client.NotAcquiredException;
 import fencepost.client.TicketRefusedException;
@@ -57,6 +58,18 @@ class FeaturesTest {
       assertEquals(Optional.of(lease.token()), client.inspect("reports").token());
     }
     assertEquals(Optional.empty(), client.inspect("reports").token());
+  }
+
+  @Test
+  void listAPrefix() throws Exception {
+    try (Lease first = client.hold("workers/a");
+        Lease second = client.hold("workers/b")) {
+      List<LiveGrant> workers = client.list("workers/").toList();
+      assertEquals(2, workers.size());
+      assertEquals("workers/a", workers.get(0).resource());
+      assertEquals(first.holder(), workers.get(0).holder());
+      assertEquals(second.token(), workers.get(1).token());
+    }
   }
 
   @Test

@@ -18,6 +18,8 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
+import java.util.stream.Stream;
+import java.util.stream.StreamSupport;
 
 /**
  * A client of a fencepost cluster. It is thread-safe, and one is enough for a process.
@@ -429,6 +431,21 @@ public final class FencepostClient implements AutoCloseable {
   public LockState inspect(String resource) throws InterruptedException {
     Sequencer.checkResource(resource);
     return new LockState(calls.inspect(resource, Deadline.after(calls.timeoutMs)));
+  }
+
+  /**
+   * Returns the held locks whose resources begin with the prefix, in the order of their UTF-8
+   * bytes. The prefix has at most 160 characters, and an empty one matches all resources.
+   *
+   * <p>The stream reads a page when it needs one, with the client's timeout, so its operations
+   * throw the exceptions of a call. After an interrupt, that is a {@link CallFailedException} with
+   * the code CANCELLED, and the interrupt status stays set. There is nothing to close.
+   *
+   * <p>Several pages are no snapshot. The stream has each lock that is held throughout, but may
+   * miss one that is granted meanwhile.
+   */
+  public Stream<LiveGrant> list(String prefix) {
+    return StreamSupport.stream(new LiveGrants(calls, prefix), false);
   }
 
   /** Follows the holder of a resource, for example the leader of an election. It makes no call. */

@@ -33,7 +33,7 @@ final class GroupAcquisition {
   private static final int RESOURCES_MAX = 64;
 
   /** The order of clients in all languages. That of strings differs beyond U+D7FF. */
-  private static final Comparator<String> BY_UTF_8 =
+  static final Comparator<String> BY_UTF_8 =
       Comparator.comparing(name -> name.getBytes(UTF_8), Arrays::compareUnsigned);
 
   private final Hold hold;

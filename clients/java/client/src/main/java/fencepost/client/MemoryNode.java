@@ -43,10 +43,10 @@ import java.util.HexFormat;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.NavigableSet;
 import java.util.Optional;
 import java.util.Set;
-import java.util.SortedMap;
-import java.util.TreeMap;
+import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.function.LongConsumer;
@@ -59,6 +59,8 @@ final class MemoryNode {
 
   /** Like a real cluster, it forgets how older grants ended. */
   private static final int ENDINGS_MAX = 131_072;
+
+  private static final int DEFAULT_PAGE_SIZE = 100;
 
   private static final Status OUTAGE =
       Status.UNAVAILABLE.withDescription("the cluster in memory is set to unavailable");
@@ -75,7 +77,11 @@ final class MemoryNode {
 
   private final ResponseHeader header;
   private final LongSupplier tokens;
-  private final SortedMap<String, Lock> locks = new TreeMap<>();
+  private final Map<String, Lock> locks = new HashMap<>();
+
+  /** The keys of {@link #locks}, in the order of a List. */
+  private final NavigableSet<String> held = new TreeSet<>(GroupAcquisition.BY_UTF_8);
+
   private final Map<Consumer<Object>, WatchRequest> watches = new HashMap<>();
   private final Map<Long, EndedHow> endings = new LinkedHashMap<>();
   private final Map<String, Long> marks = new HashMap<>();
@@ -194,7 +200,7 @@ final class MemoryNode {
   private boolean isSharedLockInUse(String name) {
     // "0" is the character after the slash.
     return SharedLockNames.nameOf(name).isEmpty()
-        && List.copyOf(locks.subMap(name + "/", name + "0").keySet()).stream()
+        && List.copyOf(held.subSet(name + "/", name + "0")).stream()
             .filter(resource -> SharedLockNames.nameOf(resource).equals(Optional.of(name)))
             .anyMatch(part -> find(part) != null);
   }
@@ -305,13 +311,22 @@ final class MemoryNode {
     return response.build();
   }
 
+  /** The token of a page is the last resource of the page before it. */
   private ListResponse list(ListRequest request) {
     var response = ListResponse.newBuilder().setHeader(header);
-    for (String resource : List.copyOf(locks.keySet())) {
-      Lock lock = resource.startsWith(request.getPrefix()) ? find(resource) : null;
+    int size = request.getPageSize() == 0 ? DEFAULT_PAGE_SIZE : request.getPageSize();
+    String after = request.getPageToken();
+    String resource = after.isEmpty() ? held.ceiling(request.getPrefix()) : held.higher(after);
+    while (resource != null && resource.startsWith(request.getPrefix())) {
+      if (response.getGrantsCount() == size) {
+        response.setNextPageToken(response.getGrants(size - 1).getResource());
+        break;
+      }
+      Lock lock = find(resource);
       if (lock != null) {
         response.addGrants(lock.grant);
       }
+      resource = held.higher(resource);
     }
     response.getHeaderBuilder().setAppliedIndex(changes);
     return response.build();
@@ -364,6 +379,7 @@ final class MemoryNode {
   private void passOn(Lock lock) {
     if (lock.queue.isEmpty()) {
       locks.remove(lock.grant.getResource());
+      held.remove(lock.grant.getResource());
       publish(lock.grant.getResource(), lock.grant);
     } else {
       Waiter next = lock.queue.remove(0);
@@ -385,6 +401,7 @@ final class MemoryNode {
             .build();
     lock.expiry = Deadline.after(request.getTtlMs());
     locks.put(request.getResource(), lock);
+    held.add(request.getResource());
     publish(request.getResource(), previous);
     return granted(lock);
   }

@@ -62,6 +62,7 @@ class SerializationTest {
             group,
             group.lease("r"),
             client.inspect("r"),
+            client.list("r").findFirst().orElseThrow(),
             new ExclusiveLease("r", group.lease("r")))) {
       String json = jackson.writeValueAsString(value);
       assertTrue(json.contains(TOKEN), json);
