@@ -44,9 +44,9 @@ async fn events_are_lines_and_missed_events_have_their_own_code() {
     assert_eq!(run.code, Some(6), "{}", run.stderr);
     let lines: Vec<&str> = run.stdout.lines().collect();
     let expected = [
-        "granted           jobs  me  token 11, lease 30s",
-        "revoked           jobs  me  token 11, because: worker-7 hangs",
-        "queued            jobs  me  position 2 in the queue",
+        "granted             jobs  me  token 11, lease 30s",
+        "revoked             jobs  me  token 11, because: worker-7 hangs",
+        "queued              jobs  me  position 2 in the queue",
     ];
     assert_eq!(lines.len(), expected.len(), "{}", run.stdout);
     for (line, expected) in lines.iter().zip(expected) {

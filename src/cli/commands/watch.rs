@@ -155,7 +155,7 @@ fn describe(event: &WatchEvent) -> String {
         _ => String::new(),
     };
     format!(
-        "{}  {:<16}  {}  {}  {detail}",
+        "{}  {:<18}  {}  {}  {detail}",
         utc(event.at_unix_ms),
         event.change.as_str().replace('_', " "),
         quote(event.resource.as_str()),
@@ -165,8 +165,9 @@ fn describe(event: &WatchEvent) -> String {
 
 fn reason(change: &Change) -> Option<&str> {
     match change {
-        Change::Ended { reason, .. } => reason.as_deref(),
-        Change::RevocationPending { revocation, .. } => revocation.reason.as_deref(),
+        Change::Ended { reason, .. } | Change::RevocationPending { reason, .. } => {
+            reason.as_deref()
+        }
         _ => None,
     }
 }

@@ -37,12 +37,8 @@ impl Client {
     ///
     /// As for [`renew`](Self::renew).
     pub async fn renew_finished(&self, renewal: &Renewal) -> Result<RenewOutcome, Error> {
-        let items = vec![v1::RenewItem {
-            finished: true,
-            ..renew_item(renewal)
-        }];
         let (attempts, renewals) = (self.attempts::<Renew>(), std::slice::from_ref(renewal));
-        let outcomes = self.send_renewals(attempts, renewals, v1::RenewRequest { items });
+        let outcomes = self.send_renewals(attempts, renewals, true);
         Ok(outcomes.await?.remove(0))
     }
 
@@ -51,18 +47,17 @@ impl Client {
         attempts: Attempts,
         renewals: &[Renewal],
     ) -> Result<Vec<RenewOutcome>, Error> {
-        self.send_renewals(attempts, renewals, renew_request(renewals))
-            .await
+        self.send_renewals(attempts, renewals, false).await
     }
 
     async fn send_renewals(
         &self,
         mut attempts: Attempts,
         renewals: &[Renewal],
-        request: v1::RenewRequest,
+        finished: bool,
     ) -> Result<Vec<RenewOutcome>, Error> {
         self.renewer.record_ttls(self.now(), renewals);
-        let request = |_| request.clone();
+        let request = |_| renew_request(renewals, finished);
         let answer = self.state.call::<Renew>(&mut attempts, request).await?;
         let mut outcomes = self.decode_renewals(&attempts, renewals, answer)?;
         self.renewer
@@ -80,7 +75,7 @@ impl Client {
         on_silence: impl FnOnce(Error) + Send,
     ) -> Result<Vec<RenewOutcome>, Error> {
         let mut attempts = self.state.attempts_for::<Renew>(timeout);
-        let request = renew_request(renewals);
+        let request = renew_request(renewals, false);
         let call = self
             .state
             .call_once::<Renew>(&mut attempts, request, patience, on_silence);
@@ -103,8 +98,7 @@ impl Client {
             let ttl_ms = rest.unwrap_or(u64::MAX).clamp(TTL_MS_MIN, TTL_MS_MAX);
             let items = vec![v1::RenewItem {
                 ttl_ms,
-                finished,
-                ..renew_item(grant)
+                ..renew_item(grant, finished)
             }];
             v1::RenewRequest { items }
         };
@@ -185,19 +179,19 @@ impl Client {
     }
 }
 
-fn renew_request(renewals: &[Renewal]) -> v1::RenewRequest {
+fn renew_request(renewals: &[Renewal], finished: bool) -> v1::RenewRequest {
     v1::RenewRequest {
-        items: renewals.iter().map(renew_item).collect(),
+        items: renewals.iter().map(|it| renew_item(it, finished)).collect(),
     }
 }
 
-fn renew_item(renewal: &Renewal) -> v1::RenewItem {
+fn renew_item(renewal: &Renewal, finished: bool) -> v1::RenewItem {
     v1::RenewItem {
         resource: renewal.resource.to_string(),
         holder: renewal.holder.to_string(),
         token: renewal.token.get(),
         ttl_ms: renewal.ttl.map_or(0, Ttl::as_ms),
-        finished: false,
+        finished,
     }
 }
 

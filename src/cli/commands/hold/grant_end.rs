@@ -19,9 +19,6 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 /// How often the grant is read while it has no watch.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// How a grant has ended, if that is known, and who has revoked it.
-type End = (Option<EndedHow>, Revocation);
-
 /// How the cluster ended a grant.
 pub(super) struct GrantEnd {
     grant: AcquiredGrant,
@@ -73,19 +70,21 @@ struct Observer<'a> {
 
 impl Observer<'_> {
     async fn wait_for_end(self) -> GrantEnd {
-        let (how, revocation) = tokio::select! {
+        tokio::select! {
             end = self.watch() => end,
             end = self.poll() => end,
-        };
-        let grant = self.grant.clone();
+        }
+    }
+
+    fn end(&self, how: Option<EndedHow>, revocation: Revocation) -> GrantEnd {
         GrantEnd {
-            grant,
+            grant: self.grant.clone(),
             how,
             revocation,
         }
     }
 
-    async fn watch(&self) -> End {
+    async fn watch(&self) -> GrantEnd {
         // The watch begins at the log entry of the grant, so it misses no event. If this is no longer possible, it begins
         // now, and a read shows what has happened before.
         let mut start = self.client.cluster_id().map(|cluster| Cursor {
@@ -127,24 +126,18 @@ impl Observer<'_> {
         }
     }
 
-    fn end_in(&self, event: WatchEvent) -> Option<End> {
-        match event.change {
-            _ if event.change.token() != Some(self.grant.token) => None,
-            Change::Ended { how, reason, .. } => Some((
-                Some(how),
-                Revocation {
-                    reason,
-                    operator: event.operator,
-                },
-            )),
-            Change::RevocationPending { revocation, .. } => {
-                Some((Some(EndedHow::Revoked), revocation))
-            }
-            _ => None,
-        }
+    fn end_in(&self, event: WatchEvent) -> Option<GrantEnd> {
+        let (how, reason) = match event.change {
+            _ if event.change.token() != Some(self.grant.token) => return None,
+            Change::Ended { how, reason, .. } => (how, reason),
+            Change::RevocationPending { reason, .. } => (EndedHow::Revoked, reason),
+            _ => return None,
+        };
+        let operator = event.operator;
+        Some(self.end(Some(how), Revocation { reason, operator }))
     }
 
-    async fn poll(&self) -> End {
+    async fn poll(&self) -> GrantEnd {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             // The renewals report an outage.
@@ -157,11 +150,13 @@ impl Observer<'_> {
     }
 
     /// Returns `None` if the holder may go on.
-    async fn read(&self) -> Result<Option<End>, Error> {
+    async fn read(&self) -> Result<Option<GrantEnd>, Error> {
         let live = self.client.inspect(&self.grant.resource).await?.grant;
         Ok(match live.filter(|live| live.token == self.grant.token) {
-            Some(live) => live.revocation.map(|it| (Some(EndedHow::Revoked), it)),
-            None => Some((None, Revocation::default())),
+            Some(live) => live
+                .revocation
+                .map(|it| self.end(Some(EndedHow::Revoked), it)),
+            None => Some(self.end(None, Revocation::default())),
         })
     }
 

@@ -9,7 +9,7 @@ use fencepost_proto::convert;
 use fencepost_proto::v1::{self, WatchEventKind as Kind};
 
 use super::event::{Change, EventBatch, WatchEvent};
-use crate::api::convert::{DecodeError, given, required, revocation};
+use crate::api::convert::{DecodeError, given, required};
 use crate::base::cursor::Cursor;
 
 pub(super) fn cursor(wire: v1::Cursor) -> Result<Cursor, DecodeError> {
@@ -55,10 +55,7 @@ fn event(wire: v1::WatchEvent) -> Result<WatchEvent, DecodeError> {
         Kind::Superseded => ended(EndedHow::Superseded, wire.reason)?,
         Kind::RevocationPending => Change::RevocationPending {
             token: convert::token(token)?,
-            revocation: revocation(v1::Revocation {
-                reason: wire.reason,
-                operator: wire.operator.clone(),
-            }),
+            reason: given(wire.reason),
         },
         Kind::Queued => Change::Queued {
             position: wire.position,

@@ -7,7 +7,6 @@ use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::token::Token;
 
 use crate::base::cursor::Cursor;
-use crate::base::outcome::Revocation;
 
 /// What to watch, and from which position.
 #[derive(Debug, Clone)]
@@ -84,8 +83,8 @@ pub enum Change {
     RevocationPending {
         /// The token of the grant.
         token: Token,
-        /// Who has revoked it, and why.
-        revocation: Revocation,
+        /// The reason that the operator gave, if any.
+        reason: Option<String>,
     },
     /// A request joined the queue.
     Queued {

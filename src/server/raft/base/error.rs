@@ -36,7 +36,7 @@ pub enum ProposeError {
     },
     /// Some members may be unable to apply the command. Nothing was done.
     #[error(
-        "this call needs a finalized cluster: upgrade all nodes, and run `fencepost cluster finalize`"
+        "the cluster is not finalized, so this call had no effect: upgrade all nodes, and run `fencepost cluster finalize`"
     )]
     NotFinalized,
     /// The encoded command is too long for a log entry. Nothing was done.

@@ -1,7 +1,5 @@
 //! `Cluster.Revoke`, which ends a grant at once, and `Cluster.BeginRevocation`, which lets its holder stop first.
 
-use std::time::Instant;
-
 use fencepost_core::{grant::EndedHow, resource::CallerName, token::TokenValue};
 use fencepost_issuer::{Command, Level, Outcome, Replica, RevokeOutcome};
 use fencepost_proto::{
@@ -78,7 +76,11 @@ impl Method for BeginRevocation {
         validated: &Self::Validated,
         Execution { caller, deadline }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
-        backend.check_finalized(deadline).await?;
+        // The proposer refuses the command unless the cluster is finalized. But a new leader, or a deposed one, may lack the
+        // entry that says so.
+        if !backend.has_grant_stages() {
+            backend.node.read_barrier(deadline).await?;
+        }
         let token = validated.token;
         let how_lost = |replica: &Replica| replica.machine().how_lost(token);
         let already = backend.node.read_applied(how_lost).flatten() == Some(EndedHow::Revoked);
@@ -115,19 +117,6 @@ impl Backend {
     /// Whether this node knows that the log may have the commands for the stages of grants.
     pub(in crate::api::methods) fn has_grant_stages(&self) -> bool {
         self.node.raft().state().level() >= Level::GRANT_STAGES
-    }
-
-    async fn check_finalized(&self, deadline: Instant) -> Result<(), CallError> {
-        // A new leader, or a deposed one, may lack the entry that has raised the level.
-        if !self.has_grant_stages() {
-            self.node.read_barrier(deadline).await?;
-        }
-        if self.has_grant_stages() {
-            return Ok(());
-        }
-        let message = "the cluster is not finalized, so it cannot let the holder stop first, and nothing was revoked. Upgrade \
-             all nodes and run `fencepost cluster finalize`, or revoke with --now if the holder is dead";
-        Err(Failure::new(Reason::Refused, message).into())
     }
 
     /// The response to a revocation that was pending when it was applied. The grant may have ended since then.
