@@ -186,7 +186,7 @@ impl<'a> Arrival<'a> {
 fn waiting_call_permit(limit: &Limit) -> Result<Permit, Failure> {
     limit.try_acquire().ok_or_else(|| {
         let message = format!(
-            "{} calls wait on this connection, its limit: use a Pipeline or another connection",
+            "{} calls wait on this connection, its limit: upgrade the client library, or open another connection",
             limit.max()
         );
         Failure::new(Reason::Limit, message)

@@ -63,13 +63,16 @@ pub enum WaitOutcome {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WaitError {
     /// The limit of the node is reached.
-    #[error("{max} calls wait at this node, its limit: use another node")]
+    #[error(
+        "{max} calls wait at this node, its limit: let fewer callers wait at once, or retry later"
+    )]
     TooMany {
         /// The limit.
         max: usize,
     },
     /// The limit of the client is reached.
-    #[error("{max} calls from {address} wait at this node{}, the limit for one client address",
+    #[error("{max} calls from {address} wait at this node{}, the limit for one client address: let fewer \
+        callers wait at once, for example behind a semaphore in the process, or run them on more machines",
         if *.of_resource { " for the resource" } else { "" })]
     TooManyFromClient {
         /// The address of the client.
@@ -181,7 +184,8 @@ impl WaitingCalls {
         if table.stopping {
             return Err(WaitError::Stopping);
         }
-        if table.count >= WAITING_CALLS_MAX {
+        let is_exempt = |client| table.clients.is_exempt(client);
+        if table.count >= WAITING_CALLS_MAX && !client.as_ref().is_some_and(is_exempt) {
             let max = WAITING_CALLS_MAX;
             return Err(WaitError::TooMany { max });
         }

@@ -24,6 +24,8 @@ pub struct WaitingClient {
     pub nodes: usize,
     /// The request is already in the queue, so the limits do not apply.
     pub is_queued: bool,
+    /// The resource has no holder, so the request will hardly wait.
+    pub is_free: bool,
 }
 
 /// The number of waiting calls of each client, in total and for each resource.
@@ -31,6 +33,13 @@ pub struct WaitingClient {
 pub(super) struct ClientCounts(BTreeMap<(IpAddr, Option<ResourceName>), usize>);
 
 impl ClientCounts {
+    /// Whether a call may pass the limits because it asks for a free lock. Only one call for each resource may, because
+    /// further ones would wait behind it.
+    pub(super) fn is_exempt(&self, client: &WaitingClient) -> bool {
+        let key = || (client.address, Some(client.resource.clone()));
+        client.is_free && !self.0.contains_key(&key())
+    }
+
     pub(super) fn add(&mut self, client: &WaitingClient) -> Result<(), WaitError> {
         let resource = Some(client.resource.clone());
         let limits = [(None, WAITERS_MAX), (resource, WAITERS_PER_RESOURCE_MAX)];
@@ -38,7 +47,8 @@ impl ClientCounts {
         for (resource, limit) in &limits {
             let max = client_share(*limit, client.nodes);
             let waiting = self.0.get(&(address, resource.clone()));
-            if !client.is_queued && waiting.is_some_and(|waiting| *waiting >= max) {
+            let is_full = waiting.is_some_and(|waiting| *waiting >= max);
+            if is_full && !client.is_queued && !self.is_exempt(client) {
                 return Err(WaitError::TooManyFromClient {
                     address: client.address,
                     max,
@@ -81,7 +91,27 @@ mod tests {
             resource: ResourceName::new(resource).unwrap(),
             nodes: 3,
             is_queued,
+            is_free: false,
         }
+    }
+
+    #[test]
+    fn a_client_at_its_limit_can_still_ask_for_a_free_lock() {
+        let mut clients = ClientCounts::default();
+        let add = |n: &usize| {
+            clients
+                .add(&client("10.0.0.1", &n.to_string(), false))
+                .is_ok()
+        };
+        assert_eq!((0..).take_while(add).count(), 16_384);
+        let mut further = client("10.0.0.1", "printer", false);
+        assert!(clients.add(&further).is_err());
+        further.is_free = true;
+        assert!(clients.add(&further).is_ok());
+        assert!(
+            clients.add(&further).is_err(),
+            "it would wait for the first"
+        );
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fencepost_core::{limits::WAIT_MS_MAX, token::Token};
+use fencepost_core::{limits::WAIT_MS_MAX, resource::ResourceName, token::Token};
 use fencepost_issuer::{AcquireOutcome, Command, Outcome, Replica, RequestStatus};
 use fencepost_proto::{
     failure::{Failure, Reason},
@@ -88,6 +88,7 @@ impl Method for Acquire {
             resource: validated.resource.clone(),
             nodes: backend.node.raft().membership().members.len(),
             is_queued,
+            is_free: backend.is_free(&validated.resource),
         });
         let calls = backend.waits.calls();
         let waiting = calls.register(validated.request, validated.attempt, client, clock::now());
@@ -230,6 +231,11 @@ impl Backend {
     fn is_returning_waiter(&self, validated: &ValidatedAcquire) -> bool {
         let acquire = &validated.acquire;
         acquire.wait_ms > 0 && !validated.is_first_copy && self.knows_request(acquire)
+    }
+
+    fn is_free(&self, resource: &ResourceName) -> bool {
+        let is_free = |replica: &Replica| replica.machine().inspect(resource).is_none();
+        self.node.read_applied(is_free).unwrap_or(false)
     }
 
     fn knows_request(&self, acquire: &fencepost_issuer::Acquire) -> bool {
