@@ -186,6 +186,32 @@ paths:
         "431": { $ref: "#/components/responses/HeadersTooLarge" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
+  /v1/list:
+    post:
+      operationId: list
+      summary: List the held locks under a prefix
+      description: >-
+        Each page is up to date, but two pages may show different moments. A lock that is held all the time appears exactly
+        once.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ListRequest" }
+            example: { prefix: workers/ }
+      responses:
+        "200":
+          description: One page of the live grants, in the byte order of their resources.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Page" }
+        "400": { $ref: "#/components/responses/Invalid" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "429": { $ref: "#/components/responses/AtLimit" }
+        "431": { $ref: "#/components/responses/HeadersTooLarge" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
 components:
   securitySchemes:
     accessToken:
@@ -390,6 +416,25 @@ components:
       properties:
         resource: { $ref: "#/components/schemas/Resource" }
         cluster_id: *clusterId
+    ListRequest:
+      type: object
+      additionalProperties: false
+      required: [prefix]
+      properties:
+        prefix:
+          type: string
+          description: The start of the resources' names. An empty one lists all locks.
+          maxLength: 160
+        page_size:
+          type: [integer, "null"]
+          description: The most grants in a page.
+          minimum: 1
+          maximum: 1000
+          default: 100
+        page_token:
+          type: [string, "null"]
+          description: The `next_page_token` of the page before, with the same prefix. Leave it out for the first page.
+        cluster_id: *clusterId
 
     # Responses. Later releases may add fields.
     Lease:
@@ -426,6 +471,14 @@ components:
           oneOf:
             - $ref: "#/components/schemas/Grant"
             - type: "null"
+    Page:
+      type: object
+      required: [grants, next_page_token]
+      properties:
+        grants:
+          type: array
+          items: { $ref: "#/components/schemas/Grant" }
+        next_page_token: { type: [string, "null"], description: Null on the last page. }
     Grant:
       type: object
       description: The two times since 1970 are from the leader's wall clock, and only for display.

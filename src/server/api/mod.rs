@@ -42,7 +42,7 @@
 //! - Only the node that receives a call checks its rights. The leader trusts it, so a right has ended only when the access
 //!   file of every node lacks it.
 //! - Fair queuing and capacity are local to a node. There is no rate limit for a caller across the cluster.
-//! - JSON offers six calls, and no watches.
+//! - JSON offers seven calls, and no watches.
 
 mod admission;
 mod base;

@@ -27,6 +27,9 @@ def before_call(context, case, kwargs):
         body["issuer"] = "dev"
     if isinstance(cluster_id := body.get("cluster_id"), str) and re.fullmatch("[0-9a-fA-F]{32}", cluster_id):
         body["cluster_id"] = CLUSTER_ID if cluster_id.islower() else CLUSTER_ID.upper()
+    # Only the node can make a page token.
+    if isinstance(body.get("page_token"), str):
+        body["page_token"] = ""
     # At a new resource, a scenario always gets its lease, and no request waits. The wait itself stays, to test its limits.
     starts_scenario = case.path == "/v1/acquire" and case.meta.phase.name.value == "stateful"
     if is_valid and (starts_scenario or (body.get("wait_ms") or 0) > 20):

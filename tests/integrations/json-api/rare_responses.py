@@ -34,6 +34,7 @@ lease = expect(200, None, "acquire", request)
 expect(200, None, "renew", lease)
 expect(200, "admitted", "admit", lease)
 assert expect(200, None, "inspect", {"resource": "a"})["grant"]["token"] == lease["token"]
+assert expect(200, None, "list", {"prefix": "a"})["grants"][0]["token"] == lease["token"]
 expect(409, "held", "acquire", {"resource": "a"})
 expect(409, "left", "acquire", {"resource": "a", "wait_ms": 1})
 expect(409, "stale", "admit", lease | {"token": "1"})
@@ -51,7 +52,7 @@ expect(409, "ended", "resume", ticket)
 expect(429, "LIMIT", "acquire", {"resource": "limited/a"}, caller="limited")
 expect(503, "NO_LEADER", "acquire", request, caller=None, url=WITHOUT_QUORUM)
 with_lease = dict.fromkeys(["renew", "release", "resume", "admit"], lease)
-for name, body in (with_lease | {"acquire": request, "inspect": {"resource": "a"}}).items():
+for name, body in (with_lease | {"acquire": request, "inspect": {"resource": "a"}, "list": {"prefix": "a"}}).items():
     expect(401, "UNAUTHENTICATED", name, body, caller=None)
     expect(403, "PERMISSION_DENIED", name, body, caller="limited")
     refusal = expect(400, "INVALID_FIELD", name, body | OTHER_PIN)

@@ -84,6 +84,10 @@ async fn a_caller_with_a_certificate_has_its_rights_and_limits() {
             (status, Some(reason))
         );
     }
+    for (prefix, status) in [("orders/", 200), ("order", 403), ("", 403)] {
+        let page = call(&billing, "list", &json!({"prefix": prefix})).await;
+        assert_eq!(page.0, status, "{}", page.1);
+    }
     for (certificate, status) in [(Some("ops"), 409), (Some("stranger"), 401), (None, 401)] {
         let other = channel(&files, &nodes, 0, certificate);
         assert_eq!(call(&other, "release", &lease).await.0, status);

@@ -6,6 +6,7 @@ mod connections;
 mod half_close;
 mod input;
 mod late_node;
+mod list;
 mod locks;
 mod pin;
 mod slow_calls;

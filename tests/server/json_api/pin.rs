@@ -28,6 +28,7 @@ async fn each_call_is_refused_for_another_cluster_and_works_for_its_own() {
     let calls = [
         ("acquire", &json!({"resource": "free"})),
         ("inspect", &json!({"resource": "r"})),
+        ("list", &json!({"prefix": "r"})),
         ("renew", &lease),
         ("admit", &lease),
         ("resume", &lease),

@@ -23,7 +23,7 @@ use crate::{
         methods::{
             Method,
             guard::Admit,
-            issuer::{Acquire, Inspect, Release, Renew},
+            issuer::{Acquire, Inspect, List, Release, Renew},
             tickets::Resume,
         },
         transport::Api,
@@ -66,6 +66,7 @@ impl Call<'_> {
                 let found = self.call::<Inspect>(&mut request).await?;
                 Ok(response::inspection(&request.resource, &found))
             }
+            Input::List(mut request) => Ok(response::page(&self.call::<List>(&mut request).await?)),
         }
     }
 

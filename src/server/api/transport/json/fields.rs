@@ -9,7 +9,9 @@ use bytes::Bytes;
 use fencepost_core::input_file::BYTE_ORDER_MARK;
 use fencepost_core::{
     grant::ClusterId,
-    limits::{CALLER_CHARS_MAX, HOLDER_CHARS_MAX, TTL_MS_DEFAULT, TTL_MS_MAX, TTL_MS_MIN},
+    limits::{
+        CALLER_CHARS_MAX, HOLDER_CHARS_MAX, LIST_PAGE_MAX, TTL_MS_DEFAULT, TTL_MS_MAX, TTL_MS_MIN,
+    },
     resource::Holder,
     token::TokenValue,
 };
@@ -47,6 +49,7 @@ pub(super) enum Operation {
     Resume,
     Admit,
     Inspect,
+    List,
 }
 
 /// The request of an [`Operation`].
@@ -58,6 +61,7 @@ pub(super) enum Input {
     Resume(v1::ResumeRequest),
     Admit(v1::AdmitRequest),
     Inspect(v1::InspectRequest),
+    List(v1::ListRequest),
 }
 
 impl Operation {
@@ -69,6 +73,7 @@ impl Operation {
             "resume" => Self::Resume,
             "admit" => Self::Admit,
             "inspect" => Self::Inspect,
+            "list" => Self::List,
             _ => return None,
         })
     }
@@ -90,6 +95,7 @@ impl Operation {
             // A lease is a valid request.
             Self::Admit => &["issuer", "resource", "token", "once", "holder", "valid_ms"],
             Self::Inspect => &["resource"],
+            Self::List => &["prefix", "page_size", "page_token"],
         }
     }
 
@@ -98,7 +104,11 @@ impl Operation {
         if let Some(id) = fields.text(CLUSTER_ID)? {
             check_cluster(&id, api)?;
         }
-        let resource = required("resource", fields.text("resource")?)?;
+        let subject = match self {
+            Self::List => "prefix",
+            _ => "resource",
+        };
+        let resource = required(subject, fields.text(subject)?)?;
         fields.number("valid_ms", 0..=i64::MAX.unsigned_abs())?;
         Ok(match self {
             Self::Acquire => Input::Acquire(acquire(resource, fields, api)?),
@@ -118,6 +128,7 @@ impl Operation {
                 resource,
                 ..Default::default()
             }),
+            Self::List => Input::List(list(resource, fields)?),
         })
     }
 }
@@ -179,6 +190,16 @@ fn resume(resource: String, mut fields: Fields, api: &Api) -> Result<v1::ResumeR
         ttl_ms: ttl_ms.unwrap_or(TTL_MS_DEFAULT),
         request_id,
         attempt,
+    })
+}
+
+fn list(prefix: String, mut fields: Fields) -> Result<v1::ListRequest, Failure> {
+    let page_size = fields.number("page_size", 1..=LIST_PAGE_MAX as u64)?;
+    Ok(v1::ListRequest {
+        prefix,
+        page_size: page_size.and_then(|it| it.try_into().ok()).unwrap_or(0),
+        page_token: fields.text("page_token")?.unwrap_or_default(),
+        after_token: 0,
     })
 }
 

@@ -1,4 +1,4 @@
-//! Six calls with JSON over HTTP, for programs without a client library. `proto/openapi.yaml` describes them.
+//! Seven calls with JSON over HTTP, for programs without a client library. `proto/openapi.yaml` describes them.
 //!
 //! They are not a translation of the gRPC methods, because the rules of a client are too much for a shell script. The node
 //! follows those rules itself ([`calls`]), so that status 200 means that the caller holds the lock. Each step is an ordinary

@@ -63,7 +63,7 @@ pub(super) fn held(held: &v1::Held) -> Response<Bytes> {
         true => "this request_id was refused before: use a new one for a new try",
     };
     let details = json!({
-        "held_by": Some(&held.holder).filter(|holder| !holder.is_empty()),
+        "held_by": given(&held.holder),
         "remaining_ms": held.remaining_ms,
         "queue": held.queue,
     });
@@ -128,31 +128,43 @@ pub(super) fn admission(outcome: Admission) -> Response<Bytes> {
 
 /// The fields of `fencepost inspect --output json` for one resource, without the list of waiters, which can be large.
 pub(super) fn inspection(resource: &str, found: &v1::InspectResponse) -> Response<Bytes> {
-    let grant = found.grant.as_ref().map(|grant| {
-        let token = grant.token.unwrap_or_default();
-        json!({
-            "resource": grant.resource,
-            "holder": grant.holder,
-            "token": token.value.to_string(),
-            "term": token.term,
-            "index": token.index,
-            "ttl_ms": grant.ttl_ms,
-            "remaining_ms": grant.remaining_ms,
-            "renewals": grant.renewals,
-            "granted_at_unix_ms": grant.granted_at_unix_ms,
-            "expires_at_unix_ms": grant.expires_at_unix_ms,
-            "revocation": grant.revocation.as_ref().map(revocation),
-            "finished": grant.finished,
-        })
-    });
+    let grant = found.grant.as_ref().map(grant);
     let body = json!({ "resource": resource, "free": grant.is_none(), "queue": found.queue, "grant": grant });
     respond(StatusCode::OK, &body)
 }
 
+pub(super) fn page(page: &v1::ListResponse) -> Response<Bytes> {
+    let grants: Vec<_> = page.grants.iter().map(grant).collect();
+    let mut body = json!({ "next_page_token": given(&page.next_page_token) });
+    body["grants"] = grants.into();
+    respond(StatusCode::OK, &body)
+}
+
+fn grant(grant: &v1::Grant) -> Value {
+    let token = grant.token.unwrap_or_default();
+    json!({
+        "resource": grant.resource,
+        "holder": grant.holder,
+        "token": token.value.to_string(),
+        "term": token.term,
+        "index": token.index,
+        "ttl_ms": grant.ttl_ms,
+        "remaining_ms": grant.remaining_ms,
+        "renewals": grant.renewals,
+        "granted_at_unix_ms": grant.granted_at_unix_ms,
+        "expires_at_unix_ms": grant.expires_at_unix_ms,
+        "revocation": grant.revocation.as_ref().map(revocation),
+        "finished": grant.finished,
+    })
+}
+
+/// The protocol has an empty text where JSON has `null`.
+fn given(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
 fn revocation(revocation: &v1::Revocation) -> Value {
-    let [reason, operator] = [&revocation.reason, &revocation.operator]
-        .map(|text| Some(text).filter(|text| !text.is_empty()));
-    json!({ "reason": reason, "operator": operator })
+    json!({ "reason": given(&revocation.reason), "operator": given(&revocation.operator) })
 }
 
 pub(super) fn failure(failure: &Failure) -> Response<Bytes> {
@@ -189,7 +201,7 @@ pub(super) fn failure(failure: &Failure) -> Response<Bytes> {
 }
 
 pub(super) fn wrong_path() -> Response<Bytes> {
-    let limit = "must be /v1/acquire, /v1/renew, /v1/release, /v1/resume, /v1/admit or /v1/inspect";
+    let limit = "must be /v1/acquire, /v1/renew, /v1/release, /v1/resume, /v1/admit, /v1/inspect or /v1/list";
     let mut response = failure(&Failure::invalid("path", limit));
     *response.status_mut() = StatusCode::NOT_FOUND;
     response
