@@ -3,6 +3,7 @@
 //! The [queue](crate::leases::cleanup) decides what to call. Each call is a task, which starts the next calls when it
 //! ends. No task stays, so cleanup ties a client to no runtime, and a panic here does not affect the renewals.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use fencepost_core::resource::ResourceName;
@@ -17,8 +18,9 @@ impl Client {
     /// Waits until every dropped lock is released, and every acquire whose future was dropped is withdrawn. Call it
     /// before the program exits. Otherwise, these resources stay locked until their leases expire.
     ///
-    /// It waits at most for the [timeout](crate::Options::timeout), and only 2 s for calls that have already failed for
-    /// this long. It then logs a warning for each resource that is left. The client goes on trying while its runtime runs.
+    /// It waits as long as the cluster completes these calls, and stops after the [timeout](crate::Options::timeout)
+    /// without a response, or after 2 s if the calls have already failed for this long. It then logs a warning about the
+    /// resources that are left. The client goes on trying while its runtime runs.
     /// A [listener](crate::Options::listener) gets one more second for its last events, and so does the log.
     ///
     /// ```no_run
@@ -34,16 +36,24 @@ impl Client {
 
     pub(crate) async fn finish_cleanup(&self) {
         let cleanup = &self.state.cleanup;
-        let emptied = cleanup.emptied.notified();
-        let wait = cleanup.queue().final_wait(self.now());
-        if wait.is_some() {
-            self.state.view().window.open(self.now());
-        }
-        if let Some(wait) = wait
-            && tokio::time::timeout(wait, emptied).await.is_err()
+        let mut emptied = pin!(cleanup.emptied.notified());
+        let began = self.now();
+        let current_deadline = || cleanup.queue().final_deadline(began);
+        let Some(mut deadline) = current_deadline() else {
+            return;
+        };
+        self.state.view().window.open(began);
+        while tokio::time::timeout(deadline.since(self.now()), &mut emptied)
+            .await
+            .is_err()
         {
-            cleanup.queue().report_rest("no node has answered in time");
-            cleanup.publish(&self.state.log);
+            match current_deadline() {
+                Some(later) if later > deadline => deadline = later,
+                _ => {
+                    cleanup.queue().report_rest("no node has answered in time");
+                    return cleanup.publish(&self.state.log);
+                }
+            }
         }
     }
 
@@ -64,8 +74,7 @@ impl Client {
     /// Queues `job`, and starts the calls that are due on `runtime`. Without one, the job is given up.
     pub(crate) fn clean_up(&self, job: Job, runtime: Option<&Handle>) {
         let Some(runtime) = runtime else {
-            let warning = job.give_up(NO_RUNTIME);
-            return self.state.log.write(move || warning.log());
+            return job.give_up(NO_RUNTIME, None).write_to(&self.state.log);
         };
         self.state.cleanup.queue().push(self.now(), job);
         self.start_cleanup(runtime);

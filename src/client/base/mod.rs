@@ -13,6 +13,7 @@ pub(crate) mod events;
 pub(crate) mod log;
 pub(crate) mod loss_reason;
 pub(crate) mod outcome;
+mod repeats;
 pub(crate) mod request;
 pub(crate) mod rng;
 pub(crate) mod settings;

@@ -328,9 +328,11 @@ impl ClientState {
     pub(super) fn warn_if_due(&self, attempts: &mut Attempts, now: BootInstant) {
         if attempts.is_warning_due(now, self.options.timeout) {
             let error = self.timeout_error(attempts);
-            self.log.write(move || {
-                warn!(%error, "no node can process a call; retrying until its wait ends");
-            });
+            let line = move |call: &str| {
+                warn!(%call, %error, "no node can process a call; retrying until its wait ends");
+            };
+            self.log
+                .write_combined("a wait is retried", attempts.operation, line);
         }
     }
 }

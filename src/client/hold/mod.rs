@@ -249,11 +249,12 @@ impl Hold {
                 Ok(lock) => return Ok(lock),
                 Err(HoldError::Failed(error)) if !error.may_retry() => return Err(error),
                 Err(HoldError::Failed(error)) => {
-                    let (now, resource) = (self.client.now(), self.resource.clone());
+                    let (now, log) = (self.client.now(), &self.client.state.log);
                     if now >= next_warning {
-                        self.client.state.log.write(move || {
-                            warn!(resource = resource.as_str(), %error, "cannot acquire the resource; retrying");
-                        });
+                        let line = move |resource: &str| {
+                            warn!(resource, %error, "cannot acquire the resource; retrying");
+                        };
+                        log.write_combined("a hold is retried", self.resource.as_str(), line);
                         next_warning = now.plus(WARNING_INTERVAL);
                     }
                 }

@@ -42,7 +42,7 @@ impl Cleanup {
         let (warnings, is_empty) = (std::mem::take(&mut queue.warnings), queue.is_empty());
         drop(queue);
         for warning in warnings {
-            log.write(move || warning.log());
+            warning.write_to(log);
         }
         if is_empty {
             self.emptied.notify_waiters();

@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use crate::base::backoff::RETRY_DELAY;
 use crate::base::clock::BootInstant;
 use crate::base::error::Error;
+use crate::base::log::Log;
 use crate::base::outcome::{ReleaseOutcome, Renewal};
 use crate::base::request::Withdrawal;
 
@@ -28,9 +29,6 @@ const WITHDRAWALS_MAX: usize = 100_000;
 
 /// How long a program that ends, or a hold that has failed, waits for cleanup that does not succeed.
 pub(crate) const BRIEF_WAIT: Duration = Duration::from_secs(2);
-
-/// The shortest time between two warnings that a request is retried. A caller that waits gets the error itself.
-const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) type JobId = u64;
 
@@ -76,8 +74,12 @@ impl Job {
         }
     }
 
-    pub(crate) fn give_up(&self, reason: impl ToString) -> Warning {
-        Warning::GivenUp(self.request.resource().clone(), reason.to_string())
+    pub(crate) fn give_up(&self, reason: &'static str, error: Option<&Error>) -> Warning {
+        Warning::GivenUp {
+            resource: self.request.resource().clone(),
+            reason,
+            error: error.map(Error::to_string),
+        }
     }
 }
 
@@ -93,18 +95,28 @@ pub(crate) struct Call {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Warning {
     Retrying(ResourceName, String),
-    GivenUp(ResourceName, String),
+    GivenUp {
+        resource: ResourceName,
+        reason: &'static str,
+        error: Option<String>,
+    },
 }
 
 impl Warning {
-    pub(crate) fn log(&self) {
+    pub(crate) fn write_to(self, log: &Log) {
         match self {
             Self::Retrying(resource, error) => {
-                tracing::warn!(%resource, error, "cannot release the resource; retrying in the background");
+                log.write_combined("a release is retried", resource.as_str(), move |resource| {
+                    tracing::warn!(%resource, error, "cannot release the resource; retrying in the background");
+                });
             }
-            Self::GivenUp(resource, reason) => {
-                tracing::warn!(%resource, reason, "the resource may stay locked until its lease expires");
-            }
+            Self::GivenUp {
+                resource,
+                reason,
+                error,
+            } => log.write_combined(reason, resource.as_str(), move |resource| {
+                tracing::warn!(%resource, reason, error, "the resource may stay locked until its lease expires");
+            }),
         }
     }
 }
@@ -133,14 +145,12 @@ pub(crate) struct CleanupQueue {
     is_failing: bool,
     /// The one retry that runs while calls fail.
     probe: Option<JobId>,
-    next_warning: BootInstant,
     /// The owner logs them after it has unlocked the queue.
     pub(super) warnings: Vec<Warning>,
 }
 
 impl CleanupQueue {
     pub(super) fn new(timeout: Duration) -> Self {
-        let never = BootInstant::from_boot(Duration::ZERO);
         Self {
             timeout,
             entries: BTreeMap::new(),
@@ -148,10 +158,9 @@ impl CleanupQueue {
             withdrawals: VecDeque::new(),
             failed: BTreeSet::new(),
             last_id: 0,
-            answered_at: never,
+            answered_at: BootInstant::from_boot(Duration::ZERO),
             is_failing: false,
             probe: None,
-            next_warning: never,
             warnings: Vec::new(),
         }
     }
@@ -180,7 +189,7 @@ impl CleanupQueue {
         if self.withdrawals.len() > WITHDRAWALS_MAX
             && let Some(oldest) = self.withdrawals.pop_front()
         {
-            self.give_up(oldest, "too many withdrawals are waiting");
+            self.give_up(oldest, "too many withdrawals are waiting", None);
         }
     }
 
@@ -238,11 +247,10 @@ impl CleanupQueue {
             Err(error) if error.may_retry() => {
                 let end = entry.created.plus(entry.job.lifetime);
                 let is_first = !std::mem::replace(&mut entry.has_failed, true);
-                if is_first && now < end && self.next_warning <= now {
+                if is_first && now < end {
                     let resource = entry.job.request.resource().clone();
                     self.warnings
                         .push(Warning::Retrying(resource, error.to_string()));
-                    self.next_warning = now.plus(WARNING_INTERVAL);
                 }
                 self.is_failing = true;
                 self.failed.insert((end, id));
@@ -250,10 +258,10 @@ impl CleanupQueue {
                     && (end <= now || self.failed.len() > FAILED_MAX)
                 {
                     self.failed.pop_first();
-                    self.give_up(id, error);
+                    self.give_up(id, "the retries have ended", Some(error));
                 }
             }
-            Err(error) => self.give_up(id, error),
+            Err(error) => self.give_up(id, "the error is permanent", Some(error)),
         }
         if let Some(caller) = caller {
             // The caller may have stopped waiting.
@@ -261,19 +269,19 @@ impl CleanupQueue {
         }
     }
 
-    fn give_up(&mut self, id: JobId, reason: impl ToString) {
+    fn give_up(&mut self, id: JobId, reason: &'static str, error: Option<&Error>) {
         if let Some(entry) = self.entries.remove(&id)
             && !entry.is_reported
         {
-            self.warnings.push(entry.job.give_up(reason));
+            self.warnings.push(entry.job.give_up(reason, error));
         }
     }
 
     /// Gives up a call that will never end, and all other requests if no call is left to start them. Callers that wait
     /// get no result.
-    pub(crate) fn abandon(&mut self, id: JobId, reason: &str) {
+    pub(crate) fn abandon(&mut self, id: JobId, reason: &'static str) {
         self.probe.take_if(|probe| *probe == id);
-        self.give_up(id, reason);
+        self.give_up(id, reason, None);
         if self.running() == 0 {
             self.report_rest(reason);
             self.entries.clear();
@@ -289,22 +297,27 @@ impl CleanupQueue {
         resources.into_iter().cloned().collect()
     }
 
-    /// How long a program that ends waits: until the newest request has had its timeout, and at least briefly. `None` if
-    /// the queue is empty.
-    pub(crate) fn final_wait(&self, now: BootInstant) -> Option<Duration> {
-        let age = now.since(self.entries.values().next_back()?.created);
-        Some(
-            self.timeout
-                .saturating_sub(age)
-                .max(BRIEF_WAIT.min(self.timeout)),
-        )
+    /// Until when a program that began to end at `began` waits: for a timeout after the newest request and after the last
+    /// response, and at least briefly. `None` if the queue is empty.
+    pub(crate) fn final_deadline(&self, began: BootInstant) -> Option<BootInstant> {
+        let (oldest, newest) = (
+            self.entries.values().next()?,
+            self.entries.values().next_back()?,
+        );
+        let mut start = newest.created.min(began);
+        // Other tasks may add requests without end. So responses postpone the end only while earlier requests are left.
+        if oldest.created <= began {
+            start = start.max(self.answered_at);
+        }
+        let at_least = began.plus(BRIEF_WAIT.min(self.timeout));
+        Some(start.plus(self.timeout).max(at_least))
     }
 
     /// Warns once about each request that is left, because the program is about to end.
-    pub(crate) fn report_rest(&mut self, reason: &str) {
+    pub(crate) fn report_rest(&mut self, reason: &'static str) {
         for entry in self.entries.values_mut() {
             if !std::mem::replace(&mut entry.is_reported, true) {
-                self.warnings.push(entry.job.give_up(reason));
+                self.warnings.push(entry.job.give_up(reason, None));
             }
         }
     }
@@ -360,7 +373,7 @@ mod tests {
 
     fn given_up(queue: &CleanupQueue) -> Vec<&str> {
         let names = queue.warnings.iter().filter_map(|warning| match warning {
-            Warning::GivenUp(resource, _) => Some(resource.as_str()),
+            Warning::GivenUp { resource, .. } => Some(resource.as_str()),
             Warning::Retrying(..) => None,
         });
         names.collect()
@@ -370,7 +383,7 @@ mod tests {
     fn an_outage_retries_one_request_and_its_end_all() {
         let mut queue = queue([600; 50]);
         fail_untried(&mut queue, at(10));
-        assert!(matches!(queue.warnings[..], [Warning::Retrying(..)]));
+        assert!(matches!(queue.warnings[..], [Warning::Retrying(..), ..]));
         let [probe] = &calls(&mut queue, at(10))[..] else {
             panic!("expected one call")
         };
@@ -430,13 +443,25 @@ mod tests {
     #[test]
     fn a_program_that_ends_waits_briefly_and_warns_once() {
         let mut queue = queue([600]);
-        assert_eq!(queue.final_wait(at(1)).unwrap().as_secs(), 9);
-        assert_eq!(queue.final_wait(at(60)), Some(BRIEF_WAIT));
+        assert_eq!(queue.final_deadline(at(1)), Some(at(10)));
+        assert_eq!(queue.final_deadline(at(60)), Some(at(62)));
         queue.report_rest("the program ends");
         let call = queue.next_call(at(60)).unwrap();
         queue.abandon(call.id, "the runtime has shut down");
         assert_eq!(given_up(&queue), ["1"]);
         assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn a_program_that_ends_waits_while_its_releases_complete() {
+        let mut queue = queue([600; 2]);
+        let earlier = calls(&mut queue, at(0));
+        queue.complete(at(8), earlier[0].id, Ok(None));
+        assert_eq!(queue.final_deadline(at(1)), Some(at(18)));
+
+        queue.push(at(9), Job::new(earlier[0].request.clone(), TIMEOUT));
+        queue.complete(at(17), earlier[1].id, Ok(None));
+        assert_eq!(queue.final_deadline(at(1)), Some(at(11)));
     }
 
     #[test]
