@@ -3,7 +3,9 @@
 
 readonly rust_conformance_tests=languages::rust::
 # Only `conformance_full` runs these.
-readonly slow_conformance_tests=(languages::wrong:: ::unused_members ::member_with_a_wrong_certificate)
+readonly slow_conformance_tests=(
+    languages::wrong:: ::unused_members ::member_with_a_wrong_certificate ::thousands_of_waiters ::closing_with_many_locks
+)
 
 # Checks the generated code, the lints and the unit tests of the Go client.
 # Needs: tools, Go
@@ -31,7 +33,7 @@ step_typescript() { .ci/clients/typescript check; }
 step_conformance() {
     local language later=(
         "$rust_conformance_tests" "${slow_conformance_tests[@]}"
-        ::python_async::{all_nodes_down,scheduled_jobs,tls_and_access}
+        ::python_async::{all_nodes_down,many_locks,scheduled_jobs,tls_and_access}
     )
     each_client build
     for language in "${languages[@]}"; do
@@ -51,7 +53,7 @@ step_conformance_full() {
 # Needs: root, tools, Go, Java, Node.js, Python
 step_single_calls() {
     each_client build
-    FENCEPOST_TEST_SINGLE_CALLS=1 suite_tests system-cluster "$conformance_tests" --skip ::streams
+    FENCEPOST_TEST_SINGLE_CALLS=1 suite_tests system-cluster "$conformance_tests" --skip ::streams --skip ::many_locks
 }
 
 # Tests the clients with other versions of their dependencies, and in whole applications.

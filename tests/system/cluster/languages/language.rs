@@ -87,6 +87,16 @@ impl Language {
         self.name != RUST.name
     }
 
+    /// How many releases a client has in progress at a node that is near.
+    pub(super) fn releases_at_once(self) -> usize {
+        match self.name {
+            "rust" => 256,
+            "typescript" => 64,
+            "python" => 32,
+            _ => 128,
+        }
+    }
+
     /// Rust has no `close`: a program drops its locks.
     pub(super) fn can_close(self) -> bool {
         self.name != RUST.name

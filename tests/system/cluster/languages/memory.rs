@@ -13,7 +13,7 @@ use super::{
     fixture::{Backend, Fixture},
     following,
     language::{Language, start_warm},
-    loss, scheduled, several, shared, slots, tickets, time_to_stop, timeouts,
+    loss, many_locks, scheduled, several, shared, slots, tickets, time_to_stop, timeouts,
     trials::meets_deadline,
 };
 
@@ -41,6 +41,7 @@ pub(super) async fn in_memory(language: Language) {
     scheduled::minimum(fixture).await;
     scheduled::maximum(fixture).await;
     tickets::without_a_network(fixture).await;
+    many_locks::a_list_has_all_pages_of_its_prefix(fixture).await;
     following::each_change_is_reported(fixture).await;
     basics::closing_withdraws_and_releases(fixture).await;
 }

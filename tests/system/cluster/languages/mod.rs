@@ -36,6 +36,7 @@ mod hand_over;
 mod host;
 mod language;
 mod loss;
+mod many_locks;
 mod members;
 mod memory;
 mod mixed;
@@ -100,7 +101,8 @@ macro_rules! long_cases {
             tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
             members::unused_members, members::member_with_a_wrong_certificate,
             names::one_name_for_all_nodes, names::one_name_with_tls, names::unreliable_lookups,
-            names::another_cluster_at_an_old_address, busy_or_outage::an_outage_is_not_a_busy_lock
+            names::another_cluster_at_an_old_address, busy_or_outage::an_outage_is_not_a_busy_lock,
+            many_locks::many_locks, many_locks::thousands_of_waiters, many_locks::closing_with_many_locks
         }
     };
 }
@@ -165,7 +167,8 @@ mod python_async {
         shared::shared_locks, shared::calls_for_shared_locks, memory::shared_locks_in_memory,
         outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access,
         pinned::pinned_client_recovers, busy_or_outage::an_outage_is_not_a_busy_lock,
-        closing::closing_with_running_work, revocation::pending_revocations
+        closing::closing_with_running_work, revocation::pending_revocations,
+        many_locks::many_locks, many_locks::thousands_of_waiters, many_locks::closing_with_many_locks
     }
 }
 

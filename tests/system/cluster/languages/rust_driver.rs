@@ -87,7 +87,7 @@ pub(super) async fn run() {
             _ if is_closed => print(&id, closed()),
             "hold" | "hold_slot" | "hold_all" | "elect" | "hold_many" | "inspect" | "cycle"
             | "follow" | "resume" | "release_ticket" | "renew_ticket" | "ticket_of"
-            | "hold_shared" | "hold_exclusive" => {
+            | "hold_shared" | "hold_exclusive" | "list" => {
                 let (sender, ops) = mpsc::unbounded_channel();
                 senders.insert(id, sender);
                 tasks.spawn(execute(client.clone(), command, ops));
@@ -146,6 +146,7 @@ fn print_heard(event: Event) {
 async fn execute(client: Client, command: Command, ops: UnboundedReceiver<Command>) {
     let (Ok(event) | Err(event)) = match command.op.as_str() {
         "inspect" => inspect(&client, &command).await,
+        "list" => list(&client, &command).await,
         "release_ticket" => release_ticket(&client, &command).await,
         "renew_ticket" => renew_ticket(&client, &command).await,
         "ticket_of" => ticket_of(&client, &command).await,
@@ -405,6 +406,22 @@ async fn inspect(client: &Client, command: &Command) -> Outcome {
         "holder": grant.map(|grant| grant.holder.as_str()),
         "waiters": state.queue,
     }))
+}
+
+async fn list(client: &Client, command: &Command) -> Outcome {
+    let (mut grants, mut next) = (Vec::new(), None);
+    loop {
+        let page = client.list(&command.prefix, 100, next.as_deref());
+        let page = page.await.map_err(failed)?;
+        grants.extend(page.grants.iter().map(|grant| {
+            let (resource, holder) = (grant.resource.as_str(), grant.holder.as_str());
+            json!({"resource": resource, "holder": holder, "token": grant.token.value().to_string()})
+        }));
+        next = page.next;
+        if next.is_none() {
+            return Ok(json!({"event": "listed", "grants": grants}));
+        }
+    }
 }
 
 async fn follow(
