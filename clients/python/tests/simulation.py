@@ -16,12 +16,13 @@ from fencepost import Client, _clock
 from fencepost._acquisition import Acquisition
 from fencepost._attempt_error import AttemptError, Code
 from fencepost._call import Calls
+from fencepost._claims import Claims
 from fencepost._cleanup import Cleanup
 from fencepost._connection import GrpcConnection
 from fencepost._holding import SingleHolding, Terms
 from fencepost._limits import Limits
 from fencepost._loop import Loop, complete
-from fencepost._node import Node
+from fencepost._node import Connection, Node
 from fencepost._operation import Services
 from fencepost._renewer import Renewer
 from fencepost._slot_callers import SlotCallers
@@ -51,6 +52,7 @@ class Exchange:
     response: Any
     has_ended: bool = False
     error: AttemptError | None = None  # replaces the response
+    connection: Connection | None = None
 
     def code(self) -> Code:
         return self.error.code if self.error else Code.OK
@@ -98,7 +100,7 @@ class _Connection(GrpcConnection):
             exchange.has_ended = True
             complete(done)
 
-        exchange, delay = self._simulation.receive(request, self._node)
+        exchange, delay = self._simulation.receive(request, self)
         self._calls.add(exchange)
         if delay != NEVER:
             done.get_loop().call_later(delay, end)
@@ -126,6 +128,7 @@ class Simulation:
         )
         self.services = Services(
             calls,
+            Claims(calls),
             Renewer(calls),
             Cleanup(calls),
             lambda _: None,
@@ -151,14 +154,15 @@ class Simulation:
             self._loop.run_until_complete(asyncio.wait(tasks))
         self._loop.close()
 
-    def receive(self, request: Any, node: Node) -> tuple[Exchange, float]:
-        method = request.DESCRIPTOR.name.removesuffix("Request")
+    def receive(self, request: Any, connection: Connection) -> tuple[Exchange, float]:
+        method, node = request.DESCRIPTOR.name.removesuffix("Request"), connection._node
         response, index = _response(method, request), ENDPOINTS.index(node.address)
         header = response.header
         header.cluster_id, header.issuer, header.node_id = "a" * 32, "test", index + 1
         header.leader.address, header.leader.node_id = ENDPOINTS[0], 1
         earlier = self.exchanges.setdefault(method, [])
         earlier.append(Exchange(method, request, index, len(earlier) + 1, self.now, response))
+        earlier[-1].connection = connection
         return earlier[-1], self.script(earlier[-1])
 
     def nodes(self, method: str) -> list[int]:

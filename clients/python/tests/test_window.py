@@ -107,7 +107,7 @@ def test_collapsed_window_and_slow_disks_cost_no_waiter_its_position_or_grant(
     simulation.run(*map(simulation.collapse_window, (frozen_at, granted_at - 0.001)), *holds)
     assert simulation.nodes("Acquire") == [0] * waiters + [1] * waiters
     assert simulation.exchanges["Acquire"][-1].at < frozen_at + 1.5
-    assert len(simulation.exchanges["Renew"]) == waiters
+    assert sum(len(each.request.items) for each in simulation.exchanges["Renew"]) == waiters
     assert simulation.exchanges["Renew"][-1].at < granted_at + 0.01
 
 

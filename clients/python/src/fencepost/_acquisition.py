@@ -19,9 +19,6 @@ from ._window import Lane
 from .guard._fence import Fence
 from .v1 import issuer_pb2 as pb
 
-# A grant from the queue lasts 2 s, which must suffice for an attempt at each node.
-_CLAIM_ATTEMPT_SECONDS = 0.5
-
 
 class Acquisition:
     """Acquires one lock, which is renewed until `clean_up`. An election has an infinite `wait`."""
@@ -162,12 +159,8 @@ class Acquisition:
 
     async def _claim(self, grant: Grant) -> Grant | None:
         """Renews a grant whose remaining time is unknown or short. Returns None if it expired."""
-        request = renew_request([grant])
         while self.budget.remaining() > 0:
-            response, sent = await self._services.calls.call_in_lane(
-                Lane.IMMEDIATE, lambda: request, self.budget, attempt_timeout=_CLAIM_ATTEMPT_SECONDS
-            )
-            outcome: pb.RenewOutcome = response.outcomes[0]
+            outcome, sent = await self._services.claims.send(grant, self.budget)
             if not outcome.HasField("renewed"):
                 if outcome.ended.how != pb.ENDED_HOW_REVOKED:  # That may wait for its release.
                     self._token, self.budget.can_have_had_effect = 0, False

@@ -17,7 +17,8 @@ from ._discovery import KnownCluster, other_cluster
 from ._errors import CallFailedError
 from ._events import EventQueue
 from ._flow import Flow
-from ._loop import await_either
+from ._lock_warnings import LockWarnings
+from ._long_call import LongCall
 from ._members import Members
 from ._node import PROBE_SECONDS, Connection, Node
 from ._progress import Latency
@@ -41,6 +42,9 @@ ATTEMPT_SECONDS = 1.0
 # Longer than an election. Without a warning, a wrong address would look like a long queue.
 _WARNING_DELAY = 3.0
 _WARNING_INTERVAL = 60.0
+# How many waiters retry in one iteration of the loop. After a failover, all of them do so without
+# the congestion window, and a single iteration with thousands would delay the renewals by seconds.
+_RETURNING_WAITERS_MAX = 64
 _TOO_LATE = (
     "the request has waited behind other calls of this client for longer than its minimum hold,"
     " so it could repeat a job that has finished elsewhere; start fewer holds at once"
@@ -69,7 +73,9 @@ class Calls:
         self.cluster = KnownCluster(settings.cluster_id, on_replaced, self._members.observe)
         self._attempts = itertools.count(1)
         self.window = Window()
+        self.lock_warnings = LockWarnings()
         self._latency = Latency()
+        self._returning_waiters = asyncio.Semaphore(_RETURNING_WAITERS_MAX)
         self._verification: asyncio.Task[Exception | None] | None = None
         self._warned_at = -math.inf
 
@@ -126,7 +132,8 @@ class Calls:
         )
 
         async def attempt(node: Node, backoff: Backoff) -> Reply:
-            connection, sent, message = node.connection(), _clock.now(), request()
+            sent, message = _clock.now(), request()
+            connection = node.connection_for_long_call() if wait else node.connection()
             number, began, is_urgent = next(self._attempts), _clock.monotonic(), flow.is_urgent()
             if wait:
                 timeout, extension = (
@@ -179,7 +186,7 @@ class Calls:
                 receive(response)
                 request.after.CopyFrom(response.cursor)
 
-            connection, number = node.connection(), next(self._attempts)
+            connection, number = node.connection_for_long_call(), next(self._attempts)
             flow.leave_when_accepted(connection, _clock.monotonic())
             call = connection.watch(request, advance)
             await self._while_alive(node, connection, call, backoff, budget)
@@ -202,7 +209,7 @@ class Calls:
 
         backoff = Backoff()
         node = self._router.choose(backoff)
-        connection = node.connection()
+        connection = node.connection_for_long_call()
         call = connection.watch(request, advance)
         await self._while_alive(node, connection, call, backoff, Budget(math.inf))
 
@@ -294,6 +301,9 @@ class Calls:
                 if budget.wait and not error.is_outage():
                     budget.wait.record_answer(sent)
                 await _clock.sleep(pause)
+                if flow.has_wait:
+                    async with self._returning_waiters:
+                        await _clock.sleep(0)
                 if _clock.monotonic() >= flow.latest:
                     raise self._failure(error, budget) from None
 
@@ -317,7 +327,7 @@ class Calls:
         timed_out_at = _clock.monotonic()
 
         def on_answer(status: StatusResponse) -> None:
-            if not status.in_touch or status.header.cluster_id != self.cluster.cluster_id:
+            if not status.in_touch or not self.cluster.has_sent(status):
                 return
             now = _clock.monotonic()
             if sent is not None:
@@ -388,36 +398,19 @@ class Calls:
             raise other_cluster(node) from None
         self._accept(node, next(self._attempts), status.header)
 
-    async def _while_alive(
+    def _while_alive(
         self,
         node: Node,
         connection: Connection,
         call: Coroutine[Any, Any, Any],
         backoff: Backoff,
         budget: Budget,
-    ) -> Any:
-        """Awaits an open call, and cancels it if a probe fails. A frozen node never ends it."""
-        attempt = asyncio.create_task(call)
-        try:
-            while True:
-                probe = connection.probe(PROBE_SECONDS * backoff.timeout_scale)
-                await await_either(attempt, probe)
-                if attempt.done():
-                    return attempt.result()
-                round_trip = probe.result()
-                if isinstance(round_trip, AttemptError):
-                    raise round_trip
-                status = connection.status
-                if status and status.header.cluster_id == self.cluster.cluster_id:
-                    self._members.observe(node, status)
-                    if budget.outage and status.in_touch:
-                        budget.outage.end()
-                # Past failures must not delay the next failover, but a slow link keeps its pace.
-                if round_trip < PROBE_SECONDS / 2:
-                    backoff.reset()
-        finally:
-            if not attempt.cancel() and not attempt.cancelled():
-                attempt.exception()  # Or asyncio logs an error that raced with a cancellation.
+    ) -> Coroutine[Any, Any, Any]:
+        def on_status(status: StatusResponse) -> None:
+            if self.cluster.has_sent(status):
+                self._members.observe(node, status)
+
+        return LongCall(connection, backoff, budget, self.cluster, on_status).run(call)
 
 
 def _too_late(budget: Budget) -> CallFailedError:

@@ -5,6 +5,7 @@ failed jobs in turn. The first response lets all of them go again.
 """
 
 import asyncio
+import heapq
 import math
 from collections import deque
 from dataclasses import dataclass, field
@@ -20,7 +21,6 @@ from ._limits import Limits
 from ._loss import REVOKED, SUPERSEDED, Loss
 from ._promise import Promise
 from ._renewal import end_reason
-from ._threads import warn
 from ._window import Lane
 from .v1 import issuer_pb2 as pb
 
@@ -32,6 +32,7 @@ _TTL_MS_MIN = 100
 _ATTEMPT_SECONDS_MAX = 8.0
 _UNEXPECTED_PAUSE = 0.1
 _PAUSE_MAX = 1.0
+_STILL_LOCKED = "%s may still be locked; retrying: %s"
 
 
 @dataclass(eq=False)
@@ -44,6 +45,7 @@ class CleanupJob:
     created: float = field(default_factory=_clock.monotonic)
     expires: float = math.inf
     failure: str = "no response"
+    has_failed: bool = False
     was_reported: bool = False
     # Set if the grant was taken from its holder. An expiry may have come after the work.
     eviction: Loss | None = None
@@ -81,11 +83,15 @@ class CleanupJob:
 
 class Cleanup:
     def __init__(self, calls: Calls) -> None:
+        self.answered_at = -math.inf
+        self._added_at = -math.inf
         self._calls = calls
         # All unfinished jobs, the oldest first. Each is in one of the queues, or in a task.
         self._jobs: dict[CleanupJob, None] = {}
         self._new: deque[CleanupJob] = deque()
         self._failed: dict[CleanupJob, None] = {}
+        # A heap of the failed jobs by their expiry, while there are too many. Some may have left.
+        self._overflow: list[tuple[float, int, CleanupJob]] = []
         self._tasks: set[asyncio.Task[None]] = set()
         self._retrying: asyncio.Task[None] | None = None
         self._retried: CleanupJob | None = None  # the job of that task
@@ -98,7 +104,7 @@ class Cleanup:
         wait_ms = job.request.wait_ms if isinstance(job.request, pb.AcquireRequest) else 0
         lifetime = (job.request.ttl_ms + wait_ms) / 1000
         job.expires = job.created + max(lifetime, self._calls.timeout)
-        self._jobs[job] = None
+        self._jobs[job], self._added_at = None, job.created
         if self._is_failing and len(self._tasks) >= self._calls.window.limit:
             self._park(job)
         else:
@@ -123,12 +129,13 @@ class Cleanup:
             self._retried = self._take_failed()
 
     async def drain(self, is_patient: bool) -> None:
-        """Waits for the jobs: briefly, or for as long as they are retried."""
-        newest = max((job.created for job in self._jobs), default=0)
-        seconds = max(newest + self._calls.timeout - _clock.monotonic(), _CLOSE_SECONDS_MIN)
-        budget = Budget(math.inf if is_patient else seconds)
-        while self._jobs and budget.remaining() > 0:
-            await next(reversed(self._jobs)).done.await_within(budget.remaining())
+        """Waits for the jobs: while the cluster answers, or for as long as they are retried."""
+        earliest = math.inf if is_patient else _clock.monotonic() + _CLOSE_SECONDS_MIN
+        while self._jobs:
+            end = max(max(self._added_at, self.answered_at) + self._calls.timeout, earliest)
+            if (rest := end - _clock.monotonic()) <= 0:
+                return
+            await next(reversed(self._jobs)).done.await_within(rest)
 
     def give_up_all(self, reason: str) -> None:
         self._new.clear()
@@ -138,7 +145,7 @@ class Cleanup:
     def report(self, reason: str) -> None:
         """Warns about all jobs. Any thread may call it."""
         for job in list(self._jobs):
-            _warn_of(job, reason)
+            self._warn_of(job, reason)
 
     async def _send(self, job: CleanupJob, timeout: float = ATTEMPT_SECONDS) -> None:
         """Makes one attempt, or as the retrying task, as many as it takes to get a response."""
@@ -153,6 +160,7 @@ class Cleanup:
         def retry(error: AttemptError) -> bool:
             nonlocal job, is_refused, pause
             job.failure, is_refused = self._calls.explain(error), not error.retryable
+            job.has_failed = True
             if is_refused or not is_retrying:
                 # The retrying task would otherwise call the same busy node at once.
                 pause = min(error.least_pause(), _PAUSE_MAX) if error.is_overloaded else 0
@@ -168,7 +176,7 @@ class Cleanup:
             response, sent = await self._calls.call_in_lane(
                 lane, request, Budget(math.inf), attempt_timeout=timeout, retry=retry
             )
-            self._is_failing = False
+            self._is_failing, self.answered_at = False, _clock.monotonic()
             if is_retrying:
                 needed = 2 * _clock.now().since(sent)
                 self._retry_timeout = min(max(ATTEMPT_SECONDS, needed), _ATTEMPT_SECONDS_MAX)
@@ -178,6 +186,7 @@ class Cleanup:
                 self._new.appendleft(job)
         except CallFailedError as error:
             if error.code == Code.ABORTED.value[0]:  # TOO_OLD: there is no grant.
+                self.answered_at = _clock.monotonic()
                 self._finish(job)
             elif is_refused or error.code is None:
                 job.failure = str(error)
@@ -188,7 +197,7 @@ class Cleanup:
                     await _clock.sleep(pause)
                 self._park(job)
         except Exception as error:
-            self._is_failing, job.failure = True, repr(error)
+            self._is_failing, job.has_failed, job.failure = True, True, repr(error)
             self._park(job)
             await _clock.sleep(_UNEXPECTED_PAUSE)
         finally:
@@ -210,33 +219,45 @@ class Cleanup:
         others = (
             [retried] if retried and retried in self._jobs and retried not in self._failed else []
         )
-        if len(self._failed) + len(others) > _FAILED_MAX:
-            first = min([*self._failed, *others], key=lambda each: each.expires)
-            self._give_up(first, f"more than {_FAILED_MAX} requests wait for the cluster")
+        if len(self._failed) + len(others) <= _FAILED_MAX:
+            self._overflow.clear()
+            return
+        for each in [job] if self._overflow else [*self._failed, *others]:
+            heapq.heappush(self._overflow, (each.expires, id(each), each))
+        while (first := heapq.heappop(self._overflow)[-1]) not in self._failed:
+            if first in others:
+                break
+        self._give_up(first, f"more than {_FAILED_MAX} requests wait for the cluster")
 
     def _sweep(self) -> None:
         self._timer = None
         self.resume()
-        now, has_warned = _clock.monotonic(), False
+        now = _clock.monotonic()
+        overdue = now - self._calls.timeout
         for job in list(self._jobs):
+            # A job that only waits for its turn, while others get responses, has not failed.
+            has_failed = job.has_failed or self.answered_at <= overdue
             if now >= job.expires:
                 self._give_up(job, "the cleanup has run out of time")
-            elif now - job.created >= self._calls.timeout and not (job.was_reported or has_warned):
-                job.was_reported = has_warned = True
-                warn("%s may still be locked; retrying: %s", job.request.resource, job.failure)
+            elif has_failed and job.created <= overdue and not job.was_reported:
+                job.was_reported = True
+                self._warn(_STILL_LOCKED, job)
 
     def _give_up(self, job: CleanupJob, reason: str) -> None:
         if not job.done.is_done():
             job.was_given_up = True
-            _warn_of(job, reason)
+            self._warn_of(job, reason)
             self._finish(job)
 
     def _finish(self, job: CleanupJob) -> None:
         self._jobs.pop(job, None)
         self._failed.pop(job, None)
+        if not self._jobs:
+            self._overflow.clear()
         job.done.set(None)
 
+    def _warn_of(self, job: CleanupJob, reason: str) -> None:
+        self._warn(f"%s may stay locked until the lease expires, because {reason}: %s", job)
 
-def _warn_of(job: CleanupJob, reason: str) -> None:
-    message = "%s may stay locked until its lease expires, because %s: %s"
-    warn(message, job.request.resource, reason, job.failure)
+    def _warn(self, message: str, job: CleanupJob) -> None:
+        self._calls.lock_warnings.warn(message, job.request.resource, job.failure)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Literal, NoReturn, ParamSpec, TypeVar, overload
 
-from . import _settings, _validate
+from . import _clock, _settings, _validate
 from ._admission import admitting
 from ._blocks import own_blocks
 from ._credentials import File
@@ -18,7 +18,7 @@ from ._group import GroupHold
 from ._hold import Hold, finish
 from ._holders import CurrentHolder, Holders
 from ._limits import Duration, Limits
-from ._live_grants import LiveGrant, page_reads
+from ._live_grants import LiveGrant, PageRead, page_reads
 from ._operation import Operation, Services
 from ._owner import TicketSearch
 from ._resume import ResumeHold, TicketRelease, TicketRenewal
@@ -447,7 +447,13 @@ class Client:
 
     def alist(self, prefix: str) -> AsyncIterator[LiveGrant]:
         """`list` for `async for`."""
-        return (grant for read in page_reads(prefix) for grant in await self._arun(read))
+
+        async def grants(reads: Iterator[PageRead]) -> AsyncIterator[LiveGrant]:
+            for read in reads:
+                for grant in await self._arun(read):
+                    yield grant
+
+        return grants(page_reads(prefix))
 
     def admit(self, token: Token, *, once: bool = False) -> None:
         """Presents a lease or a `Fence` to the cluster's guard register, which raises its mark.
@@ -481,10 +487,15 @@ class Client:
         It does not wait for a block that calls it, or for the tasks of an event loop that it
         blocks. Their locks are released if they end within that time.
 
-        Minimum holds stay. In an outage, it waits for about `timeout` more, and logs what is left.
+        Minimum holds stay. It waits for as long as the cluster completes its releases. After about
+        `timeout` without a response, it gives up, and logs what is left.
         """
         closed = self._runtime.close(own_blocks(blocks_thread=True))
-        closed.wait(2 * self._runtime.timeout + _CLOSE_MARGIN)
+        while True:
+            began = _clock.monotonic()
+            closed.wait(2 * self._runtime.timeout + _CLOSE_MARGIN)
+            if closed.is_done() or self._runtime.cleanup_answered_at() <= began:
+                return
 
     async def aclose(self) -> None:
         """`close` for asyncio."""

@@ -55,6 +55,9 @@ class KnownCluster:
         """With a required cluster, renewals and cleanup continue despite a conflict."""
         return not self.verified and (is_new_work or not self._required_id)
 
+    def has_sent(self, status: StatusResponse) -> bool:
+        return status.header.cluster_id == self.cluster_id
+
     def accepts(self, node: Node, header: ResponseHeader, *, is_outdated: bool = False) -> bool:
         """Returns whether a response is from the known cluster. If not, `verify` must decide.
 

@@ -95,7 +95,8 @@ class Flow:
 
     def record_completion(self, connection: Connection, sent: float, is_congested: bool) -> None:
         now = _clock.monotonic()
-        connection.progress.record_completion(sent, now)
+        if not connection.is_extra:  # It shares `progress` with the main one, which may be dead.
+            connection.progress.record_completion(sent, now)
         if not self.has_wait:
             self._latency.record(now - sent, now)
         if self._permit:

@@ -132,10 +132,11 @@ class Holding(Operation[list[Grant]]):
             grant.end(CLIENT_CLOSED)
         return super().close(spares_work)
 
-    def abandon(self) -> None:
+    def abandon(self, services: Services) -> None:
         if self._has_running_work():
             self._is_abandoned = True
-            warn(_ABANDONED, ", ".join(grant.fence.resource for grant in self._grants))
+            for grant in self._grants:
+                services.calls.lock_warnings.warn(_ABANDONED, grant.fence.resource)
         self.close(spares_work=False)
 
     def _has_running_work(self) -> bool:

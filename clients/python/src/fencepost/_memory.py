@@ -211,6 +211,9 @@ class _MemoryConnection(Connection):
         super().__init__(node)
         self._cluster = cluster
 
+    def has_room_for_long_call(self) -> bool:
+        return True
+
     async def send(
         self,
         request: Message,

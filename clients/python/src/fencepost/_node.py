@@ -3,7 +3,7 @@
 import asyncio
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
 
@@ -25,6 +25,27 @@ _SLOW_PROBE_SECONDS_MAX = 0.9
 _HANDSHAKE_SECONDS = 5.0
 # The least time between two connections that are retired because they lead to another cluster.
 _FOREIGN_PAUSE_SECONDS = 1.0
+# Proxies allow as few as 100 calls on a connection, and gRPC queues further ones without an error.
+# So calls that stay open leave most of the main connection to the others, and on an extra
+# connection, they leave room for the probes.
+_MAIN_LONG_CALLS_MAX = 32
+_EXTRA_LONG_CALLS_MAX = 96
+# How long an extra connection stays open without a long call.
+_EXTRA_IDLE_SECONDS = 10.0
+
+
+class Probe:
+    """One `Status` call that long calls share. Its task yields its duration or an error."""
+
+    def __init__(self, call: Coroutine[Any, Any, float | AttemptError]) -> None:
+        self.listeners: dict[Callable[[asyncio.Task[float | AttemptError]], None], None] = {}
+        self.task = asyncio.create_task(call)
+        self.task.add_done_callback(self._notify)
+
+    def _notify(self, task: asyncio.Task[float | AttemptError]) -> None:
+        if not task.cancelled():
+            for listener in self.listeners:
+                listener(task)
 
 
 class Connection(ABC):
@@ -34,6 +55,7 @@ class Connection(ABC):
         self._node = node
         self.is_retired = False
         self.is_closed = False
+        self.is_extra = False
         self.status: StatusResponse | None = None  # from the last probe
         self.progress = Progress()
         self.acceptance = Acceptance(self.ask)
@@ -41,7 +63,9 @@ class Connection(ABC):
         self._asking: asyncio.Task[None] | None = None
         self._opened_at = math.inf
         self._received_at = -math.inf
-        self._probes: dict[float, asyncio.Task[float | AttemptError]] = {}
+        self._probes: dict[float, Probe] = {}
+        self._long_calls = 0
+        self._idle_timer: asyncio.TimerHandle | None = None
 
     @abstractmethod
     async def send(
@@ -81,6 +105,26 @@ class Connection(ABC):
         except AttemptError:  # The other calls notice a dead node.
             await _clock.sleep(PROBE_SECONDS)
 
+    def become_extra(self, main: "Connection") -> None:
+        """Restricts a new connection to long calls, which cannot show how the node is doing."""
+        self.is_extra, self.progress, self._header = True, main.progress, main._header
+
+    def has_room_for_long_call(self) -> bool:
+        limit = _EXTRA_LONG_CALLS_MAX if self.is_extra else _MAIN_LONG_CALLS_MAX
+        return self._long_calls < limit and not self.is_retired
+
+    def add_long_call(self) -> None:
+        self._long_calls += 1
+        if self._idle_timer:
+            self._idle_timer.cancel()
+            self._idle_timer = None
+
+    def remove_long_call(self) -> None:
+        self._long_calls -= 1
+        if self.is_extra and not self._long_calls and not self.is_retired:
+            loop = asyncio.get_running_loop()
+            self._idle_timer = loop.call_later(_EXTRA_IDLE_SECONDS, self.retire)
+
     def retire(self) -> None:
         self.is_retired = True
 
@@ -96,13 +140,15 @@ class Connection(ABC):
         """Fails the open calls. `is_closed` follows when they have ended."""
         self.is_retired = self.is_closed = True
 
-    def probe(self, timeout: float) -> asyncio.Task[float | AttemptError]:
-        """Returns the next probe, which waiters share. It yields its duration or an error."""
-        if timeout not in self._probes or self._probes[timeout].done():
-            self._probes[timeout] = asyncio.create_task(self._probe(timeout))
+    def probe(self, timeout: float, on_status: Callable[[StatusResponse], None]) -> Probe:
+        """Returns the next probe. Only the `on_status` of its first caller gets the response."""
+        if timeout not in self._probes or self._probes[timeout].task.done():
+            self._probes[timeout] = Probe(self._probe(timeout, on_status))
         return self._probes[timeout]
 
-    async def _probe(self, timeout: float) -> float | AttemptError:
+    async def _probe(
+        self, timeout: float, on_status: Callable[[StatusResponse], None]
+    ) -> float | AttemptError:
         await _clock.sleep(PROBE_SECONDS)
         start, timeout = _clock.monotonic(), max(timeout, self._slow_probe_timeout())
         # It has a limit, because a load balancer goes unnoticed while one node answers all calls.
@@ -111,12 +157,15 @@ class Connection(ABC):
         )
         try:
             self.status = await self.read_status(timeout, is_urgent=True, extension=extension)
+            on_status(self.status)
         except AttemptError as error:
             self.status = None
             # A rate limit says nothing about the calls that are open.
             if error.unavailable and error.code is not Code.RESOURCE_EXHAUSTED:
                 # This ends a waiting call, which was sent even if the probe was not.
                 error.can_have_had_effect = True
+                if self.is_extra:
+                    self.retire()
                 return error
         return _clock.monotonic() - start
 
@@ -155,8 +204,10 @@ class Node:
         self.is_learned = False
         self._foreign_retired_at = -math.inf
         self._connect = connect
-        # The last one is in use.
+        # The main connections. The last one is in use.
         self.connections = [connect(self)]
+        # For the long calls that the main connection has no room for, the oldest first.
+        self._extras: list[Connection] = []
 
     def __str__(self) -> str:
         is_named = self.address != self.endpoint
@@ -167,7 +218,22 @@ class Node:
         if self.connections[-1].is_retired and not self.closed:
             draining = [each for each in self.connections if not each.is_closed]
             self.connections = [*draining, self._connect(self)]
+            for extra in self._extras:
+                extra.retire()
         return self.connections[-1]
+
+    def connection_for_long_call(self) -> Connection:
+        """Returns a connection that has room for another waiting Acquire or watch."""
+        main = self.connection()
+        if main.has_room_for_long_call() or self.closed:
+            return main
+        for extra in self._extras:
+            if extra.has_room_for_long_call():
+                return extra
+        extra = self._connect(self)
+        extra.become_extra(main)
+        self._extras = [each for each in self._extras if not each.is_closed] + [extra]
+        return extra
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """Returns the headers of the next attempt."""
@@ -199,8 +265,8 @@ class Node:
 
     def close(self) -> None:
         self.closed = True
-        for connection in self.connections:
+        for connection in self.connections + self._extras:
             connection.close()
 
     def has_ended(self) -> bool:
-        return self.closed and all(connection.is_closed for connection in self.connections)
+        return self.closed and all(each.is_closed for each in self.connections + self._extras)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from ._call import Calls
+from ._claims import Claims
 from ._cleanup import Cleanup, CleanupJob
 from ._errors import CLOSED, ClientClosedError, FencepostError, with_effect
 from ._events import EventQueue
@@ -24,6 +25,7 @@ FAILED_SECONDS = 2.0
 
 class Services(NamedTuple):
     calls: Calls
+    claims: Claims
     renewer: Renewer
     cleanup: Cleanup
     on_grant: Callable[[Grant], None]
@@ -82,7 +84,7 @@ class Operation(ABC, Generic[T]):
         self.stop(ClientClosedError(CLOSED))
         return False
 
-    def abandon(self) -> None:
+    def abandon(self, services: Services) -> None:
         """Ends an operation whose work has outlasted `close`, and lets its locks expire."""
 
     def hurry(self, patience: float) -> None:

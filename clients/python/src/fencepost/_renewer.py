@@ -14,7 +14,7 @@ from ._loss import Loss, RenewalFailure
 from ._renewal import BATCH_MAX, apply_failure, apply_outcomes, renew_request
 from ._stall_renewer import StallRenewer
 from ._stalls import Stalls
-from ._threads import log_error, warn
+from ._threads import log_error
 from .v1 import issuer_pb2 as pb
 
 # Timers stand still during a suspend, so they must read the clock this often.
@@ -23,6 +23,7 @@ _TICK_MAX = 0.1
 _REST_SHARE = 0.5
 # The share that a rest leaves for ordinary renewals, in case those threads call a frozen node.
 _FAILOVER_SHARE = 1 / 3
+_NOT_RENEWED = "%s cannot be renewed: %s"
 
 
 class Renewer:
@@ -101,6 +102,8 @@ class Renewer:
         is_relieved = self._stalls.record_tick(now) and self._stall_renewer.on_stall()
         due_by_ttl = defaultdict(list)
         for grant, renewal in list(self._grants.items()):
+            if not is_relieved and _can_wait_for_next_tick(grant, now):
+                continue
             remaining = grant.remaining(now)
             if remaining <= 0 and not grant.is_renewable():
                 self.remove(grant)
@@ -167,8 +170,8 @@ class Renewer:
             )
         except CallFailedError as error:
             if error.code is None:
-                warn("%d leases cannot be renewed: %s", len(batch), error)
                 for grant in batch:
+                    self._calls.lock_warnings.warn(_NOT_RENEWED, grant.fence.resource, str(error))
                     grant.record_failure(RenewalFailure(str(error)), began)
             else:
                 # A permission that was withdrawn for one resource fails the whole call.
@@ -181,6 +184,15 @@ class Renewer:
                 self.add(grant)
             else:
                 self.remove(grant)
+
+
+def _can_wait_for_next_tick(grant: Grant, now: _clock.Instant) -> bool:
+    """A quick test that spares each tick most of its work for thousands of leases."""
+    return (
+        _until_renewal(grant, now) > _TICK_MAX
+        and grant.limits.until_maximum(now) > _TICK_MAX
+        and not grant.notices
+    )
 
 
 def _longest_rest(grant: Grant, now: _clock.Instant) -> float:

@@ -78,8 +78,8 @@ class Router:
         for node in self._unclosed:
             node.close()
         deadline = _clock.monotonic() + _CLOSE_SECONDS
-        for connection in [each for node in self._unclosed for each in node.connections]:
-            while not connection.is_closed and _clock.monotonic() < deadline:
+        for node in self._unclosed:
+            while not node.has_ended() and _clock.monotonic() < deadline:
                 await _clock.sleep(0.001)
 
     def is_outdated(self, node: Node) -> bool:

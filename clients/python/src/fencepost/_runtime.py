@@ -10,6 +10,7 @@ share no mutex, only single operations on dictionaries and sets, which are atomi
 
 import asyncio
 import atexit
+import math
 import os
 import time
 from collections.abc import Callable
@@ -20,6 +21,7 @@ from typing import Any, Protocol
 
 from . import _clock, _threads
 from ._call import Calls
+from ._claims import Claims
 from ._cleanup import Cleanup
 from ._connection import GrpcConnection
 from ._errors import (
@@ -139,6 +141,11 @@ class Runtime:
         worker.call(worker.close_around, own, done)
         return done
 
+    def cleanup_answered_at(self) -> float:
+        """Returns the monotonic time of the last response to a cleanup."""
+        worker = self._workers.get(os.getpid())
+        return worker.services.cleanup.answered_at if worker else -math.inf
+
     def _start_worker(self) -> "_Worker":
         try:
             started = _Worker(self._settings, self._transport, self._listener)
@@ -183,6 +190,7 @@ class _Worker:
             )
             self.services = Services(
                 calls,
+                Claims(calls),
                 Renewer(calls),
                 Cleanup(calls),
                 transport.on_grant,
@@ -233,6 +241,7 @@ class _Worker:
             if others := [task for each, task in running.items() if each not in closers]:
                 await asyncio.wait(others)
             await self.services.cleanup.drain(is_patient=False)
+            self.services.calls.lock_warnings.flush()
             done.set(None)
 
         task = asyncio.create_task(close())
@@ -294,7 +303,7 @@ class _Worker:
         if running := await self._close_operations():
             await asyncio.wait(running.values(), timeout=self._timeout)
             for operation in running:
-                operation.abandon()
+                operation.abandon(self.services)
             await asyncio.wait(running.values())
         await self.services.cleanup.drain(self.closing.get())
         self.services.cleanup.give_up_all(CLOSED)
@@ -321,6 +330,7 @@ class _Worker:
         )
         self.services.renewer.lose_all(loss)
         self.services.cleanup.give_up_all(loss.message)
+        self.services.calls.lock_warnings.flush()
         for operation in self.operations.copy():
             operation.finish(self.end)
 
@@ -330,3 +340,4 @@ def _report_unfinished_cleanup() -> None:
     for each in never_finalized.copy():
         if isinstance(each, _Worker) and each.pid == os.getpid():
             each.services.cleanup.report("the process exits")
+            each.services.calls.lock_warnings.flush()
