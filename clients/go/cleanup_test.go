@@ -96,7 +96,8 @@ func TestReleasesOutlastAnOutageWithOneCallAtATime(t *testing.T) {
 		group.Wait()
 		equal(f, f.elapsed(), 11*time.Second)
 		time.Sleep(50 * time.Second)
-		equal(f, logged("cannot free", "resource="), 50)
+		equal(f, logged("cannot free"), 2)
+		equal(f, logged("cannot free", "(49 more)"), 1)
 		released := map[string]bool{}
 		for _, e := range f.calls("Release") {
 			if e.at >= time.Minute {
@@ -109,14 +110,15 @@ func TestReleasesOutlastAnOutageWithOneCallAtATime(t *testing.T) {
 	})
 }
 
-func TestCleanupWithoutACallerWarnsOnceASecond(t *testing.T) {
+func TestCleanupWithoutACallerWarnsToo(t *testing.T) {
 	logged := recordLog(t)
 	simulate(t, on("Release", outage(0, time.Hour)), func(f *fake) {
 		for i := range 50 {
 			f.cleanup.start(f.cleanup.add(&cleanupJob{resource: strconv.Itoa(i), token: 1}, time.Hour))
 		}
-		time.Sleep(20 * time.Second)
-		between(f, logged("cannot free", "resource="), 9, 11)
+		time.Sleep(22 * time.Second)
+		equal(f, logged("cannot free", "resource="), 1)
+		equal(f, logged("cannot free", "(49 more)"), 1)
 	})
 }
 
@@ -137,8 +139,9 @@ func TestWarningIsLoggedBeforeTheCallerContinues(t *testing.T) {
 				f.wantError(err, nil)
 				f.wantError(handle.Unlock(f.Context()), nil)
 				equal(f, warnings.Load(), 1)
+				time.Sleep(summaryInterval + ms)
 				f.wantError(f.runGroup(f.Context(), func(context.Context, *Group) error { return nil }), nil)
-				equal(f, int(warnings.Load()), len(f.calls("Acquire")))
+				equal(f, warnings.Load(), 2) // The other resources of the group are counted.
 			})
 		})
 	}
@@ -320,6 +323,58 @@ func TestCloseWaitsBrieflyAndNamesWhatItGivesUp(t *testing.T) {
 			equal(f, logged("gave up", "resource=r ", "closed"), 1)
 		})
 	}
+}
+
+// holdUntilClosed starts holds whose work returns when it is asked to stop.
+func (f *fake) holdUntilClosed(count int) {
+	for i := range count {
+		go f.Hold(context.Background(), strconv.Itoa(i), workFor(time.Hour), WithTTL(time.Hour))
+	}
+	time.Sleep(time.Second)
+}
+
+func TestCloseWaitsWhileReleasesComplete(t *testing.T) {
+	logged := recordLog(t)
+	var released atomic.Int64
+	setup{config: Config{Timeout: 2 * time.Second}}.simulate(t, on("Release", func(e *exchange) {
+		if e.delay(800 * ms); e.err == nil {
+			released.Add(1)
+		}
+	}), func(f *fake) {
+		f.holdUntilClosed(5 * nearLimit)
+		f.Close()
+		equal(f, f.elapsed(), time.Second+5*800*ms)
+		equal(f, released.Load(), 5*nearLimit)
+		equal(f, logged("WARN"), 0)
+	})
+}
+
+func TestCloseGivesUpOneTimeoutAfterTheLastResponse(t *testing.T) {
+	logged := recordLog(t)
+	simulate(t, on("Release", func(e *exchange) {
+		if e.delay(800 * ms); e.number > 2*nearLimit {
+			e.hang()
+		}
+	}), func(f *fake) {
+		f.holdUntilClosed(3 * nearLimit)
+		f.Close()
+		equal(f, f.elapsed(), time.Second+2*800*ms+10*time.Second)
+		equal(f, logged("gave up"), 2)
+		equal(f, logged("gave up", "(127 more)", "closed"), 1)
+	})
+}
+
+func TestReleaseThatWaitsForItsTurnCausesNoWarning(t *testing.T) {
+	logged := recordLog(t)
+	simulate(t, on("Release", func(e *exchange) { e.delay(800 * ms) }), func(f *fake) {
+		var jobs []*cleanupJob
+		for i := range 3 * nearLimit {
+			jobs = append(jobs, f.cleanup.add(&cleanupJob{resource: strconv.Itoa(i), token: 1, timeout: time.Second}, time.Hour))
+			f.cleanup.start(jobs[i])
+		}
+		f.cleanup.wait(f.Context(), jobs, time.Now().Add(time.Second))
+		equal(f, logged("WARN"), 0)
+	})
 }
 
 func TestMinimumHoldSurvivesAnOutageAndIsReleasedAfterItsEnd(t *testing.T) {

@@ -17,9 +17,9 @@ import (
 //
 // Close does not wait for a work function that calls it. That lock is released if the function returns in time.
 //
-// In an outage, Close also waits until the newest release is [Config.Timeout] old, and at least for 2 s.
-// It then logs the resources that stay locked until their leases expire. It waits at most 1 s for
-// [Config.Listener].
+// Close also waits while the cluster completes releases. In an outage, it gives up once no release has begun or
+// been answered for [Config.Timeout], but not within 2 s. It then logs how many resources stay locked until their
+// leases expire, and names the first ones. It waits at most 1 s for [Config.Listener].
 //
 // Close may be called repeatedly and from any goroutine. It returns nil.
 func (c *Client) Close() error {
@@ -37,6 +37,7 @@ func (c *Client) Close() error {
 			c.shutDown()
 		}()
 		c.cleanup.drain()
+		c.log.summarize()
 	}
 	if c.events != nil {
 		c.events.queue.flush(context.Background())
@@ -49,11 +50,12 @@ func (c *Client) Close() error {
 func (c *Client) shutDown() {
 	for _, lease := range c.renewer.all() {
 		if lease.abandon() {
-			c.log.warn("the client is closed, but work still runs; its resource stays locked until the lease expires", "resource", lease.resource)
+			c.log.warnAbout(lease.resource, warningCause{message: "the client is closed, but work still runs; its resource stays locked until the lease expires"})
 		}
 		lease.release()
 	}
 	c.cleanup.close()
+	c.log.summarize()
 	c.router.close()
 }
 

@@ -78,6 +78,8 @@ type fake struct {
 	script    func(*exchange)
 	dials     atomic.Int64
 	forgotten atomic.Int64 // connections up to this number lose all bytes
+	broken    atomic.Int64 // so does the connection with this number
+	closes    atomic.Int64 // how many connections the client has closed
 
 	logMu     sync.Mutex
 	log       []*exchange
@@ -102,6 +104,12 @@ type link struct {
 	isForgotten func() bool
 	latency     func() time.Duration
 	delivered   chan struct{} // closed after the last delayed write
+	onClose     func()
+}
+
+func (l *link) Close() error {
+	l.onClose()
+	return l.Conn.Close()
 }
 
 func (l *link) Write(data []byte) (int, error) {
@@ -177,7 +185,7 @@ func (s setup) run(t *testing.T, script func(*exchange), test func(*fake)) {
 		number := f.dials.Add(1)
 		sleep(ctx, 2*s.latency())
 		conn, err := listeners[node-1].DialContext(ctx)
-		return &link{conn, func() bool { return number <= f.forgotten.Load() }, s.latency, nil}, err
+		return &link{conn, func() bool { return number <= f.forgotten.Load() || number == f.broken.Load() }, s.latency, nil, sync.OnceFunc(func() { f.closes.Add(1) })}, err
 	}})
 	f.wantError(err, nil)
 	test(f)

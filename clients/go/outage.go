@@ -47,7 +47,7 @@ func (r *outageReporter) report(o *currentOutage) {
 	c := r.hold.client
 	if !o.warned {
 		o.warned = true
-		c.log.warn("a candidate for leader cannot reach the cluster; retrying", "resource", r.resource, "error", o.failure)
+		c.log.warnAbout(r.resource, warningCause{message: "a candidate for leader cannot reach the cluster; retrying"}, "error", o.failure)
 	}
 	if c.events != nil {
 		c.events.report(Event{Kind: EventNotAcquired, Resource: r.resource, Duration: c.now() - r.hold.beganAt, Error: o.failure, Reason: ReasonUnavailable})

@@ -273,7 +273,8 @@ func TestWaitersDoNotDelayAFreeLock(t *testing.T) {
 			time.Sleep(ms)
 			began := f.elapsed()
 			f.holdTogether(1, WithWait(time.Minute))
-			between(f, f.elapsed()-began, 2*roundTrip, 2*roundTrip+200*ms)
+			handshake := 2 * roundTrip // of its extra connection
+			between(f, f.elapsed()-began, 2*roundTrip, 2*roundTrip+max(handshake, 200*ms))
 		})
 	}
 }
@@ -291,7 +292,7 @@ func TestWaitersKeepTheirPermitsAtANodeWithABacklog(t *testing.T) {
 		}
 		time.Sleep(backlogAcceptTime - ms)
 		equal(f, len(f.calls("Acquire")), nearLimit)
-		between(f, len(f.calls("Status")), 4, 7)
+		between(f, len(f.calls("Status")), 5, 11) // The main and the extra connection each ask.
 	})
 }
 
