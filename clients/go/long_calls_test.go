@@ -111,6 +111,27 @@ func TestProbeOfAnExtraConnectionWaitsWhileTheNodeIsAlive(t *testing.T) {
 	})
 }
 
+func TestGrantsOnAnExtraConnectionShowThatTheNodeIsAlive(t *testing.T) {
+	behindProxy(true).simulate(t, func(e *exchange) {
+		switch {
+		case e.method == "Status" && e.at > time.Second:
+			e.delay(2 * time.Second)
+		case e.method == "Acquire" && e.number > maxMainLongCalls:
+			e.delay(time.Duration(e.number-maxMainLongCalls) * 100 * ms)
+		case e.method == "Acquire":
+			e.delay(5 * time.Second)
+		}
+	}, func(f *fake) {
+		const count = maxMainLongCalls + 50
+		for i := range count {
+			go f.Lock(f.Context(), fmt.Sprint(i), WithWait(time.Minute))
+			synctest.Wait()
+		}
+		time.Sleep(6 * time.Second)
+		equal(f, len(f.calls("Acquire")), count)
+	})
+}
+
 func TestExtraConnectionsEndWithAReplacedMainConnection(t *testing.T) {
 	behindProxy(true).simulate(t, busyUntil(5*time.Second), func(f *fake) {
 		earlier := f.startWaiters(maxMainLongCalls+1, nil)
