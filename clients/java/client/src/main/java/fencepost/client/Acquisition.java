@@ -8,7 +8,6 @@ import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.LeftHow;
 import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewOutcome;
-import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import fencepost.v1.IssuerOuterClass.ResumeResponse;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
@@ -20,9 +19,6 @@ import java.util.Optional;
  * the queue.
  */
 final class Acquisition {
-  /** A grant from the queue must be claimed within 2 s, which is time for several attempts. */
-  private static final long CLAIM_ATTEMPT_MS = 500;
-
   private final Hold hold;
   private final Calls calls;
   private final HoldOptions options;
@@ -170,12 +166,8 @@ final class Acquisition {
       return Optional.of(lease);
     }
     do {
-      var renewal =
-          new Call<>(Rpc.RENEW, RenewRequest.newBuilder().addItems(grant)::build, deadline);
-      renewal.candidate = hold.candidate;
-      renewal.afterOutage = hold::noteOutage;
-      var reply = calls.run(renewal.urgent(Lane.IMMEDIATE, CLAIM_ATTEMPT_MS));
-      RenewOutcome outcome = Renewer.outcome(reply.response(), 0);
+      Claims.Result claim = calls.claims.claim(hold, grant, deadline);
+      RenewOutcome outcome = claim.outcome();
       endedHow = outcome.getEnded().getHow();
       // After a long outage, the cluster may have forgotten that the grant expired.
       if (endedHow == EndedHow.ENDED_HOW_EXPIRED
@@ -191,7 +183,7 @@ final class Acquisition {
       if (!outcome.hasRenewed()) {
         throw ended(Loss.of(outcome.getEnded()).description());
       }
-      var validity = new Interval(reply.sent(), outcome.getRenewed().getLeaseMs());
+      var validity = new Interval(claim.sent(), outcome.getRenewed().getLeaseMs());
       if (validity.safeMs() > 0) {
         return Optional.of(new Lease(hold, header, grant, options, validity));
       }

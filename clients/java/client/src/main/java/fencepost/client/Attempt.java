@@ -107,8 +107,10 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     CallOptions traced = HeaderLimit.OPTIONS.withStreamTracerFactory(new Tracing());
     CallOptions options =
         unary ? traced.withDeadlineAfter(limit.remainingMs() - GRACE_MS, MILLISECONDS) : traced;
-    // The thread's own context may belong to a cancelled request of the application.
-    context.run(
+    // The thread's own context may belong to a cancelled request of the application. A context also
+    // searches a list for each call that ends, so thousands of waiters rely on enforceLimits.
+    Context callContext = waits() && !context.isCancelled() ? Context.ROOT : context;
+    callContext.run(
         () -> {
           ClientCall<Q, R> call = channel.newCall(rpc.method(), options);
           try {
@@ -155,9 +157,9 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     return (isUrgent || connection.isBalanced()) && connection.progress.hasOvertaken(this);
   }
 
-  /** Returns whether its connection has completed other calls meanwhile. */
+  /** Returns whether its node has completed other calls meanwhile. */
   boolean sawCompletions() {
-    return connection != null && connection.progress.isRecentDuring(this);
+    return connection != null && connection.main().progress.isRecentDuring(this);
   }
 
   boolean isOnStream() {

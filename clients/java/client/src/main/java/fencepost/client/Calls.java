@@ -45,6 +45,7 @@ final class Calls {
   final Members members;
   final Window window = new Window();
   final Timeouts timeouts = new Timeouts(window);
+  final Claims claims = new Claims(this);
   final Set<Candidate> candidates = ConcurrentHashMap.newKeySet();
 
   /** Each open {@link PrefixWatch} has one. */
@@ -77,7 +78,7 @@ final class Calls {
     stalls = new Stalls(wallClock);
     singleCalls = options.singleCalls;
     threads = new Threads(options.threadFactory);
-    warnings = new Warnings(threads);
+    warnings = new Warnings(threads, wallClock);
     events = options.listener == null ? null : new EventQueue(options.listener, warnings);
     answering = new AnsweringNode(events);
     cluster = new KnownCluster(options.clusterId);
@@ -398,7 +399,7 @@ final class Calls {
     untilClosing.cancel(null);
     pauses.forEach(CountDownLatch::countDown);
     window.beginClosing();
-    router.tick(); // Attempts on a stream would otherwise end only at the next tick.
+    router.tick(); // Waiters and attempts on a stream would otherwise end only at the next tick.
   }
 
   void close() {

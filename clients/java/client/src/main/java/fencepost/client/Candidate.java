@@ -45,7 +45,9 @@ final class Candidate {
     }
     if (!warned) {
       warned = true;
-      calls.warnings.add(
+      calls.warnings.addOrCount(
+          "candidate in an outage",
+          resource,
           "the candidate for %s cannot reach the cluster, and keeps waiting: %s"
               .formatted(resource, failure.getMessage()));
     }

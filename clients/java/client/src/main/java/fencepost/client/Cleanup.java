@@ -3,9 +3,11 @@ package fencepost.client;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import io.grpc.Context;
+import java.util.ArrayDeque;
 import java.util.Comparator;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Queue;
 import java.util.Set;
 
 /**
@@ -30,9 +32,9 @@ final class Cleanup {
   /** How long the end of a hold waits for the cleanup of a semaphore's queue. */
   private static final long QUEUE_WAIT_MS = 1_000;
 
+  private static final String CLOSED = "the client is closed";
   private static final int THREADS_MAX = 32;
   private static final long PAUSE_MAX_MS = 1_000;
-  private static final long WARNING_INTERVAL_MS = 1_000;
 
   private final Calls calls;
   private final int failedMax;
@@ -41,7 +43,18 @@ final class Cleanup {
   /** Shared by the probing jobs, so that the timeout grows for a slow node. */
   private final Backoff outageBackoff = new Backoff(Calls.ATTEMPT_MS);
 
-  private final RateLimit lateWarnings = new RateLimit(WARNING_INTERVAL_MS);
+  /**
+   * The jobs that may start, and some that have since. Without it, each of thousands of callers
+   * would search all jobs. Each tick derives it anew.
+   */
+  private final Queue<CleanupJob> startable = new ArrayDeque<>();
+
+  /** Counts from the newest job or the last response, whichever is later. */
+  private Deadline patience = Deadline.after(0);
+
+  /** Until when the last response shows that the cluster completes jobs. */
+  private volatile Deadline advancing = Deadline.after(0);
+
   private int threads;
   private int failed;
   private boolean inOutage;
@@ -62,8 +75,14 @@ final class Cleanup {
   /** Adds a job, which starts with {@link #await} or the next {@link #tick}. */
   synchronized CleanupJob add(CleanupJob job) {
     jobs.add(job);
+    try {
+      patience = Deadline.after(calls.timeoutMs);
+      startable.add(job);
+    } catch (OutOfMemoryError e) {
+      // The next tick finds the job.
+    }
     if (closed) {
-      giveUp(job, "the client is closed");
+      giveUp(job, CLOSED, CLOSED);
     }
     return job;
   }
@@ -114,11 +133,14 @@ final class Cleanup {
     }
   }
 
-  /** Warns about the unfinished jobs. Returns whether any job has a warning, also an older one. */
+  /**
+   * Warns about the unfinished jobs, unless they only wait behind others that complete. Returns
+   * whether any job has a warning, also an older one.
+   */
   private synchronized boolean warnAboutAll(List<CleanupJob> awaited) {
     boolean warned = false;
     for (CleanupJob job : awaited) {
-      if (!job.warned && jobs.contains(job)) {
+      if (!job.warned && jobs.contains(job) && (job.failure != null || !isAdvancing())) {
         warnAbout(job);
       }
       warned |= job.warned;
@@ -128,7 +150,9 @@ final class Cleanup {
 
   private void warnAbout(CleanupJob job) {
     String cause = job.failure == null ? "no response" : job.failure;
-    calls.warnings.add(
+    calls.warnings.addOrCount(
+        "release is late",
+        job.resource,
         "cannot release " + job.resource + " yet; retrying in the background: " + cause);
     job.warned = true;
   }
@@ -149,12 +173,21 @@ final class Cleanup {
           .min((a, b) -> Long.signum(a.failedNanos - b.failedNanos))
           .ifPresent(job -> probing = start(job, true));
     }
-    for (CleanupJob job : jobs) {
-      boolean ready = !job.running && (job.failure == null || !inOutage);
-      if (threads >= THREADS_MAX || (ready && !start(job, false))) {
+    while (threads < THREADS_MAX && !startable.isEmpty()) {
+      if (mayStart(startable.peek()) && !start(startable.peek(), false)) {
         return;
       }
+      startable.remove();
     }
+  }
+
+  private boolean mayStart(CleanupJob job) {
+    return !job.running && (job.failure == null || !inOutage) && jobs.contains(job);
+  }
+
+  private void findStartable() {
+    startable.clear();
+    jobs.stream().filter(this::mayStart).forEach(startable::add);
   }
 
   private boolean start(CleanupJob job, boolean isProbe) {
@@ -189,33 +222,49 @@ final class Cleanup {
     try {
       job.attempt(calls, lane, backoff, deadline);
       job.succeeded = true;
-      synchronized (this) {
-        inOutage = false;
-        remove(job);
-      }
+      recordSuccess(job);
       return 0;
     } catch (CallFailedException e) {
       return recordFailure(job, e);
     } finally {
       synchronized (this) {
         job.running = false;
+        if (mayStart(job)) {
+          startable.add(job);
+        }
       }
     }
   }
 
+  private synchronized void recordSuccess(CleanupJob job) {
+    remove(job);
+    patience = Deadline.after(calls.timeoutMs);
+    advancing = Deadline.after(Math.min(calls.timeoutMs, BRIEF_WAIT_MS));
+    if (inOutage) {
+      inOutage = false;
+      findStartable();
+    }
+  }
+
+  /** Returns whether the cluster has just completed a job. */
+  boolean isAdvancing() {
+    return !advancing.hasPassed();
+  }
+
   private synchronized long recordFailure(CleanupJob job, CallFailedException failure) {
     if (job.pauseMs < 0) {
-      giveUp(job, failure.getMessage());
+      giveUp(job, failure.code().name(), failure.getMessage());
     } else if (jobs.contains(job)) {
       inOutage = true;
       failed += job.failure == null ? 1 : 0;
       job.failure = failure.getMessage();
       job.failedNanos = System.nanoTime();
       if (failed > failedMax) {
+        String reason = "more than " + failedMax + " releases are failing";
         jobs.stream()
             .filter(other -> other.failure != null)
             .min(Comparator.comparingLong(other -> other.end.remainingMs()))
-            .ifPresent(first -> giveUp(first, "more than " + failedMax + " releases are failing"));
+            .ifPresent(first -> giveUp(first, reason, reason));
       }
     }
     return Math.max(job.pauseMs, 0);
@@ -233,10 +282,13 @@ final class Cleanup {
     return true;
   }
 
-  private void giveUp(CleanupJob job, String reason) {
+  /** The warnings of one cause are combined. Only the reason appears in the log. */
+  private void giveUp(CleanupJob job, String cause, String reason) {
     if (remove(job)) {
       job.warned = true;
-      calls.warnings.add(
+      calls.warnings.addOrCount(
+          "gave up: " + cause,
+          job.resource,
           "gave up releasing "
               + job.resource
               + ", which may be locked until it expires: "
@@ -251,24 +303,26 @@ final class Cleanup {
         continue;
       }
       if (job.end.hasPassed()) {
-        giveUp(job, job.failure);
-      } else if (!job.warned && job.end.elapsedMs() >= calls.timeoutMs && lateWarnings.allows()) {
+        giveUp(job, "time is up", job.failure);
+      } else if (!job.warned && job.end.elapsedMs() >= calls.timeoutMs) {
         warnAbout(job);
       }
     }
+    findStartable();
     dispatch();
   }
 
-  /** Waits for the jobs until the newest is one timeout old, or briefly. */
+  /**
+   * Waits for the jobs, until one timeout has passed without a new job and without a response, but
+   * at least briefly.
+   */
   synchronized void drain() {
     dispatch();
-    long newestMs =
-        jobs.stream().mapToLong(job -> job.end.elapsedMs()).min().orElse(calls.timeoutMs);
-    Deadline end = Deadline.after(Math.max(calls.timeoutMs - newestMs, BRIEF_WAIT_MS));
+    Deadline earliest = Deadline.after(BRIEF_WAIT_MS);
     Threads.uninterruptibly(
         () -> {
-          while (!jobs.isEmpty() && !end.hasPassed()) {
-            MILLISECONDS.timedWait(this, end.remainingMs());
+          while (!jobs.isEmpty() && !(earliest.hasPassed() && patience.hasPassed())) {
+            MILLISECONDS.timedWait(this, Math.max(earliest.remainingMs(), patience.remainingMs()));
           }
         });
   }
@@ -278,7 +332,7 @@ final class Cleanup {
     drain();
     closed = true;
     for (CleanupJob job : List.copyOf(jobs)) {
-      giveUp(job, "the client is closed" + (job.failure == null ? "" : "; " + job.failure));
+      giveUp(job, CLOSED, CLOSED + (job.failure == null ? "" : "; " + job.failure));
     }
   }
 }

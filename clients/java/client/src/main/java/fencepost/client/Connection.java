@@ -7,10 +7,21 @@ import io.grpc.Status;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Supplier;
 
-/** A channel, its attempts in progress, and the probe that the waiting ones share. */
+/**
+ * A channel, its attempts in progress, and the probe that the waiting ones share. It is the main
+ * connection of a node, or one of its {@link ExtraConnections}.
+ *
+ * <p>A <i>long call</i> is a single call that stays open: a waiting Acquire or a watch.
+ */
 final class Connection {
+  // Both leave room for other calls at a proxy that allows 100 on a connection.
+  static final int MAIN_LONG_CALLS_MAX = 32;
+  static final int EXTRA_LONG_CALLS_MAX = 96;
+
   /** With the wait for the next tick, this makes 500 ms. */
   private static final long PROBE_PAUSE_MS = 450;
 
@@ -41,6 +52,14 @@ final class Connection {
   private final Pipelines pipelines;
   private final Set<Attempt<?, ?>> attempts = ConcurrentHashMap.newKeySet();
 
+  /** Returns the node's present main connection. It is null if this one is, or was, that. */
+  private final Supplier<Connection> main;
+
+  private final int longCallsMax;
+
+  /** Has a permit for each further long call. */
+  private final Semaphore room;
+
   /** Null until the first use, because gRPC does not connect earlier. */
   private volatile Deadline handshake;
 
@@ -55,6 +74,7 @@ final class Connection {
   private volatile long receivedNanos = System.nanoTime();
   private volatile boolean hasReceived;
   private volatile boolean silent;
+  private volatile boolean hasFailedProbe;
   private volatile Deadline nextProbe = Deadline.after(0);
 
   /** The latest probe, or null before the first. */
@@ -67,6 +87,18 @@ final class Connection {
       String endpoint,
       String address,
       AtomicReference<ResponseHeader> lastHeader) {
+    this(channels, endpoint, address, lastHeader, null);
+  }
+
+  Connection(
+      Channels channels,
+      String endpoint,
+      String address,
+      AtomicReference<ResponseHeader> lastHeader,
+      Supplier<Connection> main) {
+    this.main = main;
+    longCallsMax = main == null ? MAIN_LONG_CALLS_MAX : EXTRA_LONG_CALLS_MAX;
+    room = new Semaphore(longCallsMax);
     this.channels = channels;
     this.lastHeader = lastHeader;
     generation = channels.generation();
@@ -95,8 +127,21 @@ final class Connection {
     return silent || generation != channels.generation();
   }
 
+  /** Returns the connection whose completions show that the node is alive. */
+  Connection main() {
+    return main == null ? this : main.get();
+  }
+
+  /** A load balancer that chooses a node for each connection shows only between connections. */
   boolean isBalanced() {
-    return !balanced.hasPassed();
+    long mainResponder = main().responder;
+    return !balanced.hasPassed()
+        || !main().balanced.hasPassed()
+        || (main != null && responder != 0 && mainResponder != 0 && responder != mainResponder);
+  }
+
+  boolean hasFailedProbe() {
+    return hasFailedProbe;
   }
 
   boolean hasOldCredentials() {
@@ -104,15 +149,54 @@ final class Connection {
   }
 
   void send(Attempt<?, ?> attempt, boolean mayStream) {
-    attempts.add(attempt);
-    attempt.belongTo(this);
+    send(attempt, mayStream, () -> this);
+  }
+
+  /** Sends the attempt on this connection's stream, or as a single call on the given connection. */
+  void send(Attempt<?, ?> attempt, boolean mayStream, Supplier<Connection> forSingleCall) {
     if (!mayStream) {
-      attempt.start(channel);
-    } else if (!pipelines.trySend(attempt)) {
-      attempt.start(channel);
+      forSingleCall.get().start(attempt);
+    } else if (!tryStream(attempt)) {
+      forSingleCall.get().start(attempt);
       pipelines.openIfDue();
     }
+  }
+
+  private boolean tryStream(Attempt<?, ?> attempt) {
+    add(attempt);
+    if (pipelines.trySend(attempt)) {
+      return true;
+    }
+    remove(attempt);
+    return false;
+  }
+
+  private void start(Attempt<?, ?> attempt) {
+    add(attempt);
+    attempt.start(channel);
     beginHandshake();
+  }
+
+  private void add(Attempt<?, ?> attempt) {
+    attempts.add(attempt);
+    attempt.belongTo(this);
+  }
+
+  /** Counts a long call until it ends. Returns false if there is no room for it. */
+  boolean tryReserve(Attempt<?, ?> attempt) {
+    if (!room.tryAcquire()) {
+      return false;
+    }
+    attempt.response.whenComplete((message, error) -> room.release());
+    return true;
+  }
+
+  boolean hasRoom() {
+    return room.availablePermits() > 0;
+  }
+
+  boolean hasLongCalls() {
+    return room.availablePermits() < longCallsMax;
   }
 
   void remove(Attempt<?, ?> attempt) {
@@ -166,11 +250,15 @@ final class Connection {
     pipelines.tick(slowProbeMs);
     endLateProbe(slowProbeMs);
     if (nextProbe.hasPassed()) {
-      List<Attempt<?, ?>> waiting = attempts.stream().filter(Attempt::waits).toList();
+      List<Attempt<?, ?>> waiting = waiting();
       if (waiting.stream().anyMatch(it -> it.limit.elapsedMs() >= PROBE_PAUSE_MS)) {
         probe(waiting);
       }
     }
+  }
+
+  private List<Attempt<?, ?>> waiting() {
+    return attempts.stream().filter(Attempt::waits).toList();
   }
 
   /**
@@ -218,8 +306,10 @@ final class Connection {
           var failure = CallFailedException.of(null, error);
           if (failure.isRetryable() && failure.code() != Status.Code.RESOURCE_EXHAUSTED) {
             // A node that refuses the probe is alive, and ends its waits itself if it must.
+            hasFailedProbe = true;
             pipelines.retire();
-            waiting.forEach(attempt -> attempt.fail(error));
+            // An extra connection is of no more use, even to the waiters that came after the probe.
+            (main == null ? waiting : waiting()).forEach(attempt -> attempt.fail(error));
           }
         });
     send(status, false);

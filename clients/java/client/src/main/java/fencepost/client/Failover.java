@@ -95,7 +95,7 @@ final class Failover {
   private void askWhetherSlow(Node node, Attempt<?, ?> attempt) {
     long tookMs = attempt.limit.elapsedMs();
     Deadline prompt = Deadline.after(PROMPT_ANSWER_MS);
-    Congestion congestion = attempt.connection().congestion;
+    Congestion congestion = attempt.connection().main().congestion;
     congestion.ask(
         status -> {
           if (!status.getInTouch()) {

@@ -16,6 +16,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 import java.util.stream.Stream;
@@ -507,9 +508,10 @@ public final class FencepostClient implements AutoCloseable {
    * for a lease that the current thread has acquired. That lease is still renewed, and it is
    * released if you close it within the timeout.
    *
-   * <p>It then waits for the releases, for about one more timeout at most, and logs a warning for
-   * each resource that may still be locked. A listener gets one more second for its events. An
-   * interrupt ends none of these waits.
+   * <p>The wait lasts longer while the cluster completes releases, so a thread has time to close
+   * thousands of leases in turn. It then waits for the remaining releases until the cluster has
+   * completed none for one timeout, and warns about the resources that may still be locked. A
+   * listener gets one more second for its events. An interrupt ends none of these waits.
    */
   @Override
   public void close() {
@@ -524,11 +526,13 @@ public final class FencepostClient implements AutoCloseable {
     for (Hold hold : List.copyOf(acquiring)) {
       Threads.uninterruptibly(() -> hold.done.await(end.remainingMs(), MILLISECONDS));
     }
-    Threads.await(() -> workEnd.hasPassed() || !renewer.hasWork(lease -> lease.caller != caller));
-    if (workEnd.hasPassed()
+    BooleanSupplier isTimeUp = () -> workEnd.hasPassed() && !cleanup.isAdvancing();
+    Threads.await(
+        () -> isTimeUp.getAsBoolean() || !renewer.hasWork(lease -> lease.caller != caller));
+    if (isTimeUp.getAsBoolean()
         || !renewer.hasWork(lease -> lease.caller == caller)
-        || calls.threads.tryStartWaiter(() -> shutDown(workEnd)) == null) {
-      shutDown(Deadline.after(0));
+        || calls.threads.tryStartWaiter(() -> shutDown(isTimeUp)) == null) {
+      shutDown(() -> true);
       return;
     }
     // The caller may end the process next.
@@ -539,9 +543,9 @@ public final class FencepostClient implements AutoCloseable {
     calls.warnings.flush();
   }
 
-  /** Waits for the open leases until the deadline, leaves the rest to expire, and disconnects. */
-  private void shutDown(Deadline workEnd) {
-    Threads.await(() -> renewer.stopIfIdleOrPast(workEnd));
+  /** Waits for the open leases until the time is up, leaves the rest to expire, and disconnects. */
+  private void shutDown(BooleanSupplier isTimeUp) {
+    Threads.await(() -> renewer.stopIfIdleOr(isTimeUp.getAsBoolean()));
     synchronized (this) {
       cleanup.close();
       calls.close();

@@ -5,7 +5,8 @@ package fencepost.client;
  * #close}.
  *
  * <p>The timeout limits the waits of both methods together, which an interrupt does not end. Leases
- * that are open when the client closes are lost, and their locks expire.
+ * that are open when the client closes are lost, and their locks expire. It does not limit the wait
+ * of {@link FencepostClient#close} for the releases of closed leases.
  */
 public final class GracefulShutdown implements AutoCloseable {
   private final FencepostClient client;
@@ -33,7 +34,7 @@ public final class GracefulShutdown implements AutoCloseable {
   /** Waits until no lease is held or the timeout has passed, and closes the client. */
   @Override
   public void close() {
-    Threads.await(() -> client.renewer.stopIfIdleOrPast(end));
+    Threads.await(() -> client.renewer.stopIfIdleOr(end.hasPassed()));
     client.close();
   }
 }

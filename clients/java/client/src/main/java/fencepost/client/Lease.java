@@ -47,6 +47,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   final transient RenewItem grant;
   final transient long ttlMs;
+  final transient Calls calls;
   final transient Renewer renewer;
 
   /** The thread that has acquired the lease. */
@@ -67,7 +68,6 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /** Leaves the queue of a semaphore. It starts before the caller gets the lease of its slot. */
   transient volatile List<CleanupJob> queueCleanup = List.of();
 
-  private final transient Calls calls;
   private final transient Cleanup cleanup;
   private final transient long timeoutMs;
   private final transient long failureWaitMs;
@@ -697,7 +697,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
         return;
       }
       if (protectsWork()) {
-        calls.warnings.add(
+        calls.warnings.addOrCount(
+            "work outlasts the shutdown",
+            resource,
             "the holder of " + resource + " has outlasted the shutdown; its lock will expire");
       }
       // A hold that awaits its turn fails, and releases the grant.

@@ -6,13 +6,14 @@ import fencepost.v1.IssuerOuterClass.ResponseHeader;
 import io.grpc.ConnectivityState;
 import io.grpc.Context;
 import java.util.List;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicReference;
 
 /** One address of an endpoint, and the connections to it. */
 final class Node {
-  private static final long RECONNECT_MS = 500;
+  static final long RECONNECT_MS = 500;
 
   final String endpoint;
   final String address;
@@ -44,6 +45,7 @@ final class Node {
    */
   private final List<Connection> replaced = new CopyOnWriteArrayList<>();
 
+  private final ExtraConnections extras;
   private final RateLimit foreignReconnects = new RateLimit(KnownCluster.CONFLICT_MS);
   private volatile boolean hasForeignConnection;
   private volatile Connection current;
@@ -55,6 +57,10 @@ final class Node {
     this.address = address;
     this.channels = channels;
     current = new Connection(channels, endpoint, address, lastHeader);
+    extras =
+        new ExtraConnections(
+            channels.wallClock(),
+            () -> new Connection(channels, endpoint, address, lastHeader, () -> current));
   }
 
   /**
@@ -71,6 +77,7 @@ final class Node {
       Connection old = current;
       var next = new Connection(channels, endpoint, address, lastHeader);
       replaced.add(old);
+      extras.retire();
       current = next;
       next.connect();
     }
@@ -102,6 +109,7 @@ final class Node {
 
   void checkAcceptance() {
     current.congestion.checkAcceptance();
+    extras.checkAcceptance();
   }
 
   boolean isAt(String hostAndPort) {
@@ -125,7 +133,16 @@ final class Node {
   }
 
   void send(Attempt<?, ?> attempt, boolean mayStream) {
-    connection().send(attempt, mayStream);
+    Connection main = connection();
+    main.send(attempt, mayStream, () -> forSingleCall(main, attempt));
+  }
+
+  private Connection forSingleCall(Connection main, Attempt<?, ?> attempt) {
+    if (!attempt.waits() || main.tryReserve(attempt)) {
+      return main;
+    }
+    // Once the node is closed, its main connection fails the call.
+    return Objects.requireNonNullElse(extras.reserve(attempt), main);
   }
 
   CompletableFuture<StatusResponse> status(long timeoutMs) {
@@ -146,6 +163,7 @@ final class Node {
 
   void tick() {
     current.tick();
+    extras.tick();
     for (Connection old : replaced) {
       old.tick();
       if (old != current && old.isIdle()) {
@@ -158,6 +176,7 @@ final class Node {
   synchronized void close() {
     closed = true;
     current.close();
+    extras.close();
     replaced.forEach(Connection::close);
   }
 }

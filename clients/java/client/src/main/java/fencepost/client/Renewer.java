@@ -32,7 +32,7 @@ final class Renewer {
   /** When to look again at a renewal or a notice that may not have found a thread. */
   private static final long RETRY_MS = 20;
 
-  private static final int RENEW_ITEMS_MAX = 400;
+  static final int RENEW_ITEMS_MAX = 400;
 
   /** The callbacks of {@link Lease#onRunningOut} that have not run yet. */
   final Set<Notice> notices = ConcurrentHashMap.newKeySet();
@@ -124,8 +124,8 @@ final class Renewer {
    * Unless it is too early, refuses new leases and forgets the open ones, so that closing the
    * client does not release them.
    */
-  synchronized boolean stopIfIdleOrPast(Deadline end) {
-    if (!end.hasPassed() && hasWork(any -> true)) {
+  synchronized boolean stopIfIdleOr(boolean isTimeUp) {
+    if (!isTimeUp && hasWork(any -> true)) {
       return false;
     }
     stopped = true;

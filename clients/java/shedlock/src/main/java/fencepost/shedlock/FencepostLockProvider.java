@@ -8,10 +8,10 @@ import fencepost.client.FencepostException;
 import fencepost.client.HoldOptions;
 import fencepost.client.Lease;
 import fencepost.client.LeaseLostException;
+import fencepost.client.LeaseWarnings;
 import fencepost.client.NotAcquiredException;
 import fencepost.guard.InvalidArgumentException;
 import fencepost.guard.Sequencer;
-import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Collections;
@@ -137,7 +137,8 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
     void warn(LeaseLostException loss) {
       // A closing client keeps the lock for a while, and warns if the task outlasts that.
       if (loss.reason() != LeaseLostException.Reason.CLOSED && !warned.getAndSet(true)) {
-        LOG.log(Level.WARNING, "a task has outlasted its lock: {0}", loss.getMessage());
+        String text = "a task has outlasted its lock: " + loss.getMessage();
+        LeaseWarnings.log(LOG, lease, "lost as " + loss.reason(), text);
       }
     }
 
@@ -228,11 +229,10 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
       try {
         task.lease.extend(extended.getLockAtMostFor());
       } catch (CallFailedException e) {
-        LOG.log(
-            Level.WARNING,
-            "cannot renew the lock {0} yet; retrying in the background: {1}",
-            extended.getName(),
-            e.getMessage());
+        String text =
+            "cannot renew the lock %s yet; retrying in the background: %s"
+                .formatted(extended.getName(), e.getMessage());
+        LeaseWarnings.log(LOG, task.lease, "renewal is late", text);
       }
     }
   }

@@ -14,6 +14,7 @@ import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import io.grpc.Context;
 import io.grpc.Status;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.stream.IntStream;
@@ -60,15 +61,16 @@ class CleanupTest {
   }
 
   @Test
-  void callerThatWaitsReturnsAfterAllItsWarnings() throws Exception {
+  void callerThatWaitsReturnsAfterItsFirstWarning() throws Exception {
     var options = HOUR.withWait(Duration.ofMinutes(1));
     LeaseGroup group = hastyClient(10).holdAll(List.of("last/a", "last/b"), options);
     cluster.setOutage(true);
     Deadline handlerWait = Deadline.after(1_000);
     group.close();
     // On a stalled machine, the caller stops waiting for the log.
-    assertTrue(log.count("cannot release last/") == 2 || handlerWait.hasPassed());
-    log.await("cannot release last/b");
+    assertTrue(log.count("cannot release last/") == 1 || handlerWait.hasPassed());
+    cluster.advanceMs(10_000);
+    log.await("1 more warning of this kind, for last/");
     cluster.setOutage(false);
   }
 
@@ -123,6 +125,47 @@ class CleanupTest {
     hasty.close();
     assertTrue(Thread.interrupted());
     log.await("gave up releasing left/behind");
+  }
+
+  @Test
+  void closingDuringAnOutageCountsTheOtherResources() throws Exception {
+    var hasty = hastyClient(100);
+    var names = IntStream.range(0, 30).mapToObj(n -> "many/" + n).toList();
+    LeaseGroup group = hasty.holdAll(names, HOUR.withWait(Duration.ofMinutes(1)));
+    cluster.setOutage(true);
+    closeWithoutWaiting(group);
+    hasty.close();
+    log.await("29 more warnings of this kind");
+    eventually(() -> log.count("gave up releasing many/") == 2);
+  }
+
+  @Test
+  void closingWaitsWhileReleasesComplete() throws Exception {
+    var hasty = cluster.client(options -> options.timeout(Duration.ofSeconds(1)));
+    var groups = new ArrayList<LeaseGroup>();
+    for (int group = 0; group < 8; group++) {
+      String prefix = "slow/" + group + "/";
+      var names = IntStream.range(0, 64).mapToObj(n -> prefix + n).toList();
+      groups.add(hasty.holdAll(names, HOUR.withWait(Duration.ofMinutes(1))));
+    }
+    cluster.commitMs = 250; // With 32 releases at a time, all take 4 s.
+    List<Lease> leases = groups.stream().flatMap(group -> group.leases().stream()).toList();
+    leases.forEach(lease -> lease.markClosed(0));
+    hasty.close();
+    assertEquals(0, leases.stream().map(Lease::resource).filter(cluster::isLocked).count());
+    assertEquals(0, log.count("gave up releasing slow/"));
+  }
+
+  @Test
+  void releaseThatWaitsBehindOthersCausesNoWarning() throws Exception {
+    var options = HOUR.withWait(Duration.ofMinutes(1)).withTimeout(Duration.ofMillis(400));
+    var names = IntStream.range(0, 64).mapToObj(n -> "queued/" + n).toList();
+    client.hold("earlier").close();
+    LeaseGroup group = client.holdAll(names, options);
+    cluster.commitMs = 300;
+    group.close();
+    eventually(() -> names.stream().noneMatch(cluster::isLocked));
+    assertEquals(0, log.count("queued/"));
   }
 
   @Test

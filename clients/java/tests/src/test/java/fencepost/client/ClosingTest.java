@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.AfterEach;
@@ -67,6 +68,22 @@ class ClosingTest {
     }
     assertFalse(lease.isRenewed());
     assertEquals(List.of(), cluster.requests(ReleaseRequest.class));
+  }
+
+  @Test
+  void waitsForAThreadThatClosesManyLeasesInTurn() throws Exception {
+    var hasty = cluster.client(options -> options.timeout(Duration.ofSeconds(1)));
+    var leases = new ArrayList<Lease>();
+    for (int n = 0; n < 20; n++) {
+      leases.add(hasty.elect("r" + n, HOUR));
+    }
+    cluster.commitMs = 100;
+    var closed = beginClosing(hasty, leases.get(0));
+    for (Lease lease : leases) {
+      assertThrows(LeaseLostException.class, lease::close);
+      assertFalse(cluster.isLocked(lease.resource()), lease::resource);
+    }
+    closed.get();
   }
 
   @Test

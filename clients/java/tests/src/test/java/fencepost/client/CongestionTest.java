@@ -237,17 +237,20 @@ class CongestionTest {
 
     List<Permit> blocking = block();
     cluster.commitMs = 300;
-    cluster.on(
-        AcquireRequest.class,
-        request -> {
-          var response = cluster.acquire(request);
-          response.getGrantedBuilder().setAfterWait(true).setLeaseMs(2_000);
-          return response;
-        });
-    client.calls.router.nodes().forEach(CongestionTest::failWaiters);
+    cluster.script =
+        call -> {
+          if (call.request() instanceof AcquireRequest request) {
+            var response = cluster.acquire(request);
+            response.getGrantedBuilder().setAfterWait(true).setLeaseMs(2_000);
+            return response;
+          }
+          // A failed probe ends the attempts of the waiters, on each of their connections.
+          return call.request() instanceof StatusRequest ? Status.UNAVAILABLE.asException() : null;
+        };
     // The persist timer would need 1,000 s for the retries, and as long for the claims.
     List<Lease> leases = results(waiters);
-    assertTrue(count(RenewRequest.class) >= leases.size());
+    var claims = cluster.requests(RenewRequest.class);
+    assertTrue(claims.stream().mapToInt(RenewRequest::getItemsCount).sum() >= leases.size());
     leases.get(0).close();
     assertFalse(cluster.isLocked("r0"));
     blocking.forEach(Permit::free);
@@ -256,13 +259,6 @@ class CongestionTest {
   private long waitersSeen() {
     var requests = cluster.requests(AcquireRequest.class);
     return requests.stream().map(AcquireRequest::getResource).distinct().count();
-  }
-
-  private static void failWaiters(Node node) {
-    var status = Node.statusAttempt(100_000);
-    node.send(status, false);
-    status.connection().close();
-    node.suspectForeignConnection(); // Makes the node open another one.
   }
 
   @Test

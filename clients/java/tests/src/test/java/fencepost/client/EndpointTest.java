@@ -189,7 +189,8 @@ class EndpointTest {
         new Router(options.endpoints, new NettyChannels(options), options.resolver, threads);
     try {
       var known = new KnownCluster(null);
-      var members = new Members(false, known, router, threads, new Warnings(threads));
+      var members =
+          new Members(false, known, router, threads, new Warnings(threads, cluster.clock()));
       var discovery = new Discovery(known, router, members, threads);
       var call = new Call<>(Rpc.STATUS, () -> null, Deadline.after(60_000));
       discovery.verify(Context.ROOT, 60_000, call);

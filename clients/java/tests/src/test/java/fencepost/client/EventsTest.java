@@ -14,6 +14,7 @@ import fencepost.guard.InvalidArgumentException;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import io.grpc.Status;
 import java.time.Duration;
+import java.time.InstantSource;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Callable;
@@ -186,7 +187,7 @@ class EventsTest {
 
   @Test
   void fullQueueDropsNewEventsWithOneWarning() throws Exception {
-    var warnings = new Warnings(new Threads(Thread::new));
+    var warnings = new Warnings(new Threads(Thread::new), InstantSource.system());
     var events = new EventQueue(heard::add, warnings);
     try (var log = new Log("fencepost.client")) {
       for (int i = 0; i < EventQueue.QUEUE_MAX + 2; i++) {

@@ -138,6 +138,7 @@ public final class FakeCluster implements AutoCloseable {
 
   private final AtomicLong nowMs = new AtomicLong();
   private final boolean onePort;
+  private final int callsMax;
   private final List<Server> servers;
   private final List<FencepostClient> clients = new ArrayList<>();
   private final Map<String, Entry> locks = new HashMap<>();
@@ -150,7 +151,17 @@ public final class FakeCluster implements AutoCloseable {
 
   /** Nodes on one port need the address 127.0.0.2, which only Linux has by default. */
   FakeCluster(boolean onePort, ServerCredentials credentials) {
+    this(onePort, credentials, Integer.MAX_VALUE);
+  }
+
+  /** Limits the calls on a connection, as a proxy does. */
+  FakeCluster(int callsMax) {
+    this(false, InsecureServerCredentials.create(), callsMax);
+  }
+
+  private FakeCluster(boolean onePort, ServerCredentials credentials, int callsMax) {
     this.onePort = onePort;
+    this.callsMax = callsMax;
     Server first = start(0, 0, credentials);
     servers = List.of(first, start(1, onePort ? first.getPort() : 0, credentials));
   }
@@ -419,6 +430,7 @@ public final class FakeCluster implements AutoCloseable {
     try {
       return NettyServerBuilder.forAddress(new InetSocketAddress(ip(node), port), credentials)
           .directExecutor()
+          .maxConcurrentCallsPerConnection(callsMax)
           .intercept(new PeerRecorder())
           .addTransportFilter(new ConnectionRecorder())
           .addService(issuer.build())

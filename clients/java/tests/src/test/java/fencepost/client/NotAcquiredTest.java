@@ -144,6 +144,7 @@ class NotAcquiredTest {
         for (int i = 0; i < 5; i++) {
           assertEquals("unavailable", reasons.take());
         }
+        client.calls.warnings.flush();
       }
       cluster.setAvailable(true);
       cluster.revoke("r");

@@ -263,6 +263,21 @@ class LockProviderTest {
   }
 
   @Test
+  void lossesOfManyTasksAreCountedUntilTheClientCloses() {
+    try (var log = new Log("fencepost.shedlock")) {
+      var locks = new ArrayList<SimpleLock>();
+      for (int n = 0; n < 20; n++) {
+        locks.add(0, provider.lock(configuration("many/" + n, HOUR, Duration.ZERO)).orElseThrow());
+      }
+      cluster.advanceMinutes(60);
+      locks.forEach(SimpleLock::unlock);
+      client.beginShutdown(Duration.ZERO).close();
+      assertEquals(1, log.count("more warnings of this kind"));
+      assertTrue(log.count("many/") <= 2);
+    }
+  }
+
+  @Test
   void fakedClockInThePastAddsNoMinimum() {
     provider.lock(new LockConfiguration(Instant.now(), "r", HOUR, Duration.ZERO)).get().unlock();
     assertFalse(cluster.isLocked("r"));
