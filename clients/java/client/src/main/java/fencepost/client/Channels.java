@@ -26,6 +26,11 @@ interface Channels {
     return CompletableFuture.completedFuture(null);
   }
 
+  /** Returns whether the network thread is, or has just been, late with its work. */
+  default boolean isBehind() {
+    return false;
+  }
+
   /** Returns the clock for the age of streams, which includes a suspend. */
   default InstantSource wallClock() {
     return InstantSource.system();

@@ -34,8 +34,6 @@ final class Claims {
   /** A grant from the queue must be claimed within 2 s, which is time for several attempts. */
   private static final long ATTEMPT_MS = 500;
 
-  private static final long SHARED_CALL_MS = 2_000;
-
   /** The outcome of a claim, and when the attempt that received it was sent. */
   record Result(RenewOutcome outcome, Moment sent) {}
 
@@ -78,7 +76,7 @@ final class Claims {
     try {
       unsent.add(claim);
       startSharedCall();
-      return claim.result.get(Math.min(SHARED_CALL_MS, deadline.remainingMs() / 2), MILLISECONDS);
+      return claim.result.get(Math.min(calls.timeoutMs, deadline.remainingMs() / 2), MILLISECONDS);
     } catch (ExecutionException | TimeoutException e) {
       return Optional.empty();
     } finally {
@@ -101,7 +99,7 @@ final class Claims {
     var batch = new ArrayList<Claim>();
     try {
       unsent.drainTo(batch, Renewer.RENEW_ITEMS_MAX);
-      var call = new Call<>(Rpc.RENEW, () -> request(batch), Deadline.after(SHARED_CALL_MS));
+      var call = new Call<>(Rpc.RENEW, () -> request(batch), Deadline.after(calls.timeoutMs));
       var reply = calls.run(call.urgent(Lane.IMMEDIATE, ATTEMPT_MS));
       for (int i = 0; i < batch.size(); i++) {
         var result = new Result(Renewer.outcome(reply.response(), i), reply.sent());

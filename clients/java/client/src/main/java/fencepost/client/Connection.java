@@ -248,7 +248,10 @@ final class Connection {
     congestion.tick();
     long slowProbeMs = slowProbeMs();
     pipelines.tick(slowProbeMs);
-    endLateProbe(slowProbeMs);
+    // The answer to a probe may be unread, and thousands of retries would add to that backlog.
+    if (main == null || !channels.isBehind()) {
+      endLateProbe(slowProbeMs);
+    }
     if (nextProbe.hasPassed()) {
       List<Attempt<?, ?>> waiting = waiting();
       if (waiting.stream().anyMatch(it -> it.limit.elapsedMs() >= PROBE_PAUSE_MS)) {

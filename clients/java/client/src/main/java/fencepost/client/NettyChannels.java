@@ -22,9 +22,18 @@ import java.util.concurrent.RejectedExecutionException;
  * one of its shared loops. They also run code of the application, which may block.
  */
 final class NettyChannels extends NetworkChannels {
+  private static final long LAG_MS = 100;
+  private static final long LAG_MEMORY_MS = 1_000;
+
   volatile EventLoopGroup loop;
   private volatile int generation;
   private boolean closed;
+
+  // An empty task that measures the lag of the loop, when it is due, and until when a lag counts.
+  private Future<?> marker = super.caughtUp();
+  private int markerGeneration;
+  private Deadline markerDue = Deadline.after(0);
+  private Deadline behind = Deadline.after(0);
 
   NettyChannels(ClientOptions options) {
     super(options);
@@ -76,6 +85,20 @@ final class NettyChannels extends NetworkChannels {
     } catch (RejectedExecutionException e) {
       return super.caughtUp();
     }
+  }
+
+  @Override
+  public synchronized boolean isBehind() {
+    if (markerDue.hasPassed()) {
+      if (marker.isDone() || markerGeneration != generation) {
+        marker = caughtUp();
+        markerGeneration = generation;
+        markerDue = Deadline.after(LAG_MS);
+      } else {
+        behind = Deadline.after(LAG_MEMORY_MS);
+      }
+    }
+    return !behind.hasPassed();
   }
 
   private synchronized void replaceLoop() {

@@ -18,6 +18,7 @@ import java.time.InstantSource;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.BooleanSupplier;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -34,6 +35,7 @@ class ExtraConnectionsTest {
   private final FakeCluster cluster = new FakeCluster(100);
   private final Channels network = NetworkChannels.create(ClientOptions.defaults());
   private volatile int credentialsVersion;
+  private volatile boolean isBehind;
   private final Node node =
       new Node(
           cluster.address(0),
@@ -50,6 +52,11 @@ class ExtraConnectionsTest {
             }
 
             @Override
+            public boolean isBehind() {
+              return isBehind;
+            }
+
+            @Override
             public int credentialsVersion() {
               return credentialsVersion;
             }
@@ -59,6 +66,7 @@ class ExtraConnectionsTest {
   private final Map<Integer, SocketAddress> peers = new ConcurrentHashMap<>();
 
   private volatile SocketAddress failingPeer;
+  private long probeMs = LONG_MS;
 
   @BeforeEach
   void keepWaitersWaiting() {
@@ -92,7 +100,7 @@ class ExtraConnectionsTest {
 
   private Attempt<?, ?> sendWaiter(int number) {
     var request = AcquireRequest.newBuilder().setResource(Integer.toString(number)).build();
-    var waiter = new Attempt<>(Context.ROOT, Rpc.ACQUIRE, request, any -> true, LONG_MS, LONG_MS);
+    var waiter = new Attempt<>(Context.ROOT, Rpc.ACQUIRE, request, any -> true, LONG_MS, probeMs);
     node.send(waiter, false);
     return waiter;
   }
@@ -105,11 +113,19 @@ class ExtraConnectionsTest {
     return attempt;
   }
 
+  private void tickUntilDone(Attempt<?, ?> waiter) throws InterruptedException {
+    tickUntil(waiter.response::isDone);
+  }
+
   private void tickUntilConnections(int count) throws InterruptedException {
+    tickUntil(() -> cluster.connections.size() == count);
+  }
+
+  private void tickUntil(BooleanSupplier condition) throws InterruptedException {
     eventually(
         () -> {
           node.tick();
-          return cluster.connections.size() == count;
+          return condition.getAsBoolean();
         });
   }
 
@@ -143,6 +159,20 @@ class ExtraConnectionsTest {
     assertEquals(
         waiters.subList(MAIN, MAIN + EXTRA),
         waiters.stream().filter(waiter -> waiter.response.isDone()).toList());
+  }
+
+  @Test
+  void lateProbeContinuesWhileTheNetworkThreadIsBehind() throws Exception {
+    probeMs = 1;
+    isBehind = true;
+    var waiters = addWaiters(MAIN + 1);
+    cluster.script = call -> FakeCluster.SILENCE;
+    tickUntil(() -> cluster.requests(StatusRequest.class).size() >= 2);
+    tickUntil(Deadline.after(50)::hasPassed);
+    tickUntilDone(waiters.get(0));
+    assertFalse(waiters.get(MAIN).response.isDone());
+    isBehind = false;
+    tickUntilDone(waiters.get(MAIN));
   }
 
   @Test
