@@ -184,8 +184,12 @@ func TestCollapsedWindowAndSlowDisksCostNoWaiterItsPositionOrGrant(t *testing.T)
 		f.holdTogether(waiters, WithWait(time.Minute))
 		equal(f, len(f.calls("Acquire")), 2*waiters)
 		between(f, f.last("Acquire").at, frozenAt, frozenAt+1500*ms)
-		equal(f, len(f.calls("Renew")), waiters)
-		equal(f, f.last("Renew").at, grantedAt)
+		claims := 0
+		for _, e := range f.calls("Renew") {
+			claims += len(e.request.(*pb.RenewRequest).Items)
+		}
+		equal(f, claims, waiters)
+		equal(f, f.last("Renew").at, grantedAt+claimGatherTime)
 	})
 }
 
