@@ -40,8 +40,8 @@ export class Attempt implements AttemptObserver {
   ) {}
 
   onSent(connection: Connection): void {
+    if (!this.connection) this.context.asker.ref();
     this.connection = connection;
-    this.context.asker.ref();
     if (this.call.waitMs > 0) this.#awaitAcceptance(connection);
   }
 

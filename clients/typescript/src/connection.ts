@@ -1,6 +1,3 @@
-import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import { isIPv6, type Socket } from "node:net";
-
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, DescMethod, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { Client, connectivityState, status } from "@grpc/grpc-js";
@@ -8,10 +5,10 @@ import type { ChannelCredentials, ChannelOptions, ClientUnaryCall, ServiceError 
 
 import { Acceptance } from "./acceptance.js";
 import { after, afterReading, nowMs, onAbort } from "./clock.js";
-import { sharedByCopies } from "./copies.js";
 import { CallFailedError } from "./errors.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { Issuer, type ResponseHeader } from "./gen/fencepost/v1/issuer_pb.js";
+import { trackSocket } from "./handshake-socket.js";
 import { CallMetadata, leaveBaggageBehind } from "./metadata.js";
 import type { Operation } from "./pipeline.js";
 import { Pipelines, type StreamPause } from "./pipelines.js";
@@ -26,11 +23,16 @@ const FAKE_TICK_MS = 500;
 /** How long a change of the answering node indicates a load balancer. */
 const BALANCED_MS = 60_000;
 const STREAMED_METHODS = [Issuer.method.acquire.localName, Issuer.method.release.localName];
-const NEW_SOCKETS = "net.client.socket";
-const trackedSockets = sharedByCopies("connection.trackedSockets", new WeakSet<Socket>());
+/** Proxies allow as few as 100 calls on a connection, and gRPC queues further ones without an error. */
+export const MAIN_LONG_CALLS_MAX = 32;
+/** This leaves room for the probes. */
+export const EXTRA_LONG_CALLS_MAX = 96;
+/** How long an extra connection stays open without a long call. */
+export const EXTRA_IDLE_MS = 10_000;
 
 /** Learns of one request. At `onEnd`, even a retired connection can still take a call. */
 export interface AttemptObserver {
+  /** It runs again if a request that has waited for a stream moves to an extra connection. */
   onSent(connection: Connection): void;
   onEnd(connection: Connection, error?: Error): void;
 }
@@ -47,8 +49,17 @@ export interface SendOptions<Response> extends Pick<CallParameters<Response>, "s
   isNewWork?: boolean;
 }
 
+/** A request that stays open: a waiting Acquire, or a watch. Unless it is on a stream, it is a long call. */
+export interface Waiter<Response> {
+  /** Gets the function that fails the call, and returns one to run at its end. */
+  whileOpen(fail: (error: Error) => void): () => void;
+  /** Sends the request on another connection, because this one has no room for a long call. */
+  sendElsewhere(timeoutMs: number): Promise<Response>;
+}
+
 /**
- * One connection to a node, as a channel of gRPC.
+ * One connection to a node, as a channel of gRPC. A node's main connection carries all kinds of calls, and its extra
+ * connections carry only long calls and their probes.
  *
  * A connection that has ended, has received GOAWAY, has old credentials or may be dead is retired: it gets no new calls,
  * and closes after its last one. The timers of grpc-js decide nothing here, because test libraries replace them.
@@ -59,13 +70,16 @@ export class Connection {
   /** What the node has said about itself in its last response. */
   isCongested = false;
   isLeader = false;
-  readonly progress = new Progress();
   readonly acceptance = new Acceptance();
+  readonly #progress = new Progress();
   readonly #client: Client;
   readonly #pipelines: Pipelines;
   /** The function that fails each open call. */
   readonly #calls = new Set<(error: Error) => void>();
+  /** Those of them that are long calls. */
+  readonly #longCalls = new Set<(error: Error) => void>();
   readonly #endHandshake: (abandon: boolean) => void;
+  #cancelIdleTimeout?: () => void;
   #wasReady = false;
   /** Whether it was ready, and no longer is. grpc-js would connect again for a new call. */
   #hasEnded = false;
@@ -85,7 +99,10 @@ export class Connection {
     options: ChannelOptions,
     private readonly accessToken: string | undefined,
     streamPause: StreamPause,
+    /** Set for an extra connection. Returns the node's newest main connection. */
+    private readonly main?: () => Connection,
   ) {
+    if (main) ({ isCongested: this.isCongested, isLeader: this.isLeader } = main());
     const target = `${address.startsWith("[") ? "ipv6" : "ipv4"}:${address}`;
     this.#client = new Client(target, security, { ...options, interceptors: [leaveBaggageBehind] });
     this.#pipelines = new Pipelines(label, streamPause, () => {
@@ -108,15 +125,27 @@ export class Connection {
 
   /** Whether different nodes have lately answered, as behind a load balancer. */
   get isBalanced(): boolean {
-    return nowMs() - this.#nodeChangedAt < BALANCED_MS;
+    if (nowMs() - this.#nodeChangedAt < BALANCED_MS) return true;
+    const main = this.main?.();
+    if (!main) return false;
+    return main.isBalanced || (this.#nodeId !== undefined && (main.#nodeId ?? this.#nodeId) !== this.#nodeId);
   }
 
-  /** Sends a request once. `whileOpen` gets the function that fails the call, and returns one to run at its end. */
+  /** Long calls rarely complete, so only the main connection shows whether the node is alive. */
+  get progress(): Progress {
+    return (this.main?.() ?? this).#progress;
+  }
+
+  get hasRoomForLongCall(): boolean {
+    return this.#longCalls.size < (this.main ? EXTRA_LONG_CALLS_MAX : MAIN_LONG_CALLS_MAX);
+  }
+
+  /** Sends a request once. */
   send<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
     request: MessageInitShape<I>,
     options: SendOptions<MessageShape<O>>,
-    whileOpen?: (fail: (error: Error) => void) => () => void,
+    waiter?: Waiter<MessageShape<O>>,
   ): Promise<MessageShape<O>> {
     const { timeoutMs, signal, isBackground, onMessage, observer, mayStream, isNewWork = false } = options;
     const started = nowMs();
@@ -124,13 +153,15 @@ export class Connection {
     if (!isBackground) this.#hadForegroundCall = true;
     return new Promise((resolve, reject) => {
       let call: Pick<ClientUnaryCall, "cancel" | "getPeer"> | undefined;
+      let moved: Promise<MessageShape<O>> | undefined;
       const finish = (error?: Error) => {
         if (!this.#calls.delete(fail)) return;
+        if (waiter) this.#endLongCall(fail);
         // Behind a load balancer, a stream would stay at the node that fails.
         if (isTimeout(error)) this.#pipelines.retireIfStuckSince(started);
         else if (isRetryable(error) && !isNodeAtLimit(error) && !isRecall(error)) this.#pipelines.retire();
         for (const stop of stops) stop?.();
-        observer?.onEnd(this, error);
+        if (!moved) observer?.onEnd(this, error);
         if (this.isRetired) this.retire();
       };
       const fail = (error: Error) => {
@@ -141,7 +172,7 @@ export class Connection {
       const onResponse = (response: unknown) => {
         const { header } = response as { header?: ResponseHeader };
         this.#noteHeader(header);
-        if (isCompletion(method, response)) this.progress.note(started);
+        if (isCompletion(method, response)) this.#progress.note(started);
         else if (isProbe) this.acceptance.noteStatus(started, response as StatusResponse);
         resolve(response as MessageShape<O>);
         finish();
@@ -156,6 +187,10 @@ export class Connection {
 
       const wholeMs = Math.max(1, Math.ceil(Math.max(timeoutMs, options.limitMs ?? 0)));
       const sendSingly = () => {
+        if (waiter && !this.#startLongCall(fail)) {
+          resolve((moved = waiter.sendElsewhere(timeoutMs - (nowMs() - started))));
+          return finish();
+        }
         const { path, encode, decode } = this.#codec(method);
         const metadata = new CallMetadata(this.accessToken, onMessage ? undefined : wholeMs);
         if (!onMessage) {
@@ -191,6 +226,11 @@ export class Connection {
       } else {
         sendSingly();
       }
+      if (moved) {
+        // A stream that is opening must outlast the calls that have caused it, also those on other connections.
+        if (leaveStream) moved.then(leaveStream, leaveStream);
+        return;
+      }
 
       const received = this.#received;
       const timeOut = () => {
@@ -209,7 +249,7 @@ export class Connection {
       const stops = [
         leaveStream,
         this.#startTimer(started, options, isProbe, timeOut),
-        whileOpen?.(fail),
+        waiter?.whileOpen(fail),
         onAbort(signal, () => fail(signal?.reason as Error)),
       ];
     });
@@ -225,6 +265,7 @@ export class Connection {
     this.#pipelines.retire();
     if (this.#calls.size > 0 || this.isClosed) return;
     this.isClosed = true;
+    this.#cancelIdleTimeout?.();
     this.#client.close();
     this.#endHandshake(!this.#wasReady);
   }
@@ -238,6 +279,19 @@ export class Connection {
   close(error: () => Error): void {
     for (const fail of this.#calls) fail(error());
     this.retire();
+  }
+
+  /** Returns false if there is no room. */
+  #startLongCall(fail: (error: Error) => void): boolean {
+    if (!this.hasRoomForLongCall) return false;
+    this.#longCalls.add(fail);
+    this.#cancelIdleTimeout?.();
+    return true;
+  }
+
+  #endLongCall(fail: (error: Error) => void): void {
+    if (this.#longCalls.delete(fail) && this.#longCalls.size === 0 && this.main)
+      this.#cancelIdleTimeout = after(EXTRA_IDLE_MS, () => this.retire(), true);
   }
 
   /** Calls `timeOut` unless the request seems only queued. A copy would join the same queue. */
@@ -318,28 +372,6 @@ export class Connection {
 /** Also works behind a proxy, where the leader has another address than it advertises. */
 export function isFromLeader(header: ResponseHeader | undefined): boolean {
   return Boolean(header?.nodeId) && header?.nodeId === header?.leader?.nodeId;
-}
-
-/**
- * Finds the socket that grpc-js opens to `address`, until the returned function is called, which can also abandon it.
- *
- * grpc-js cannot cancel a handshake, and its socket would keep the process alive: for minutes if a machine drops
- * packets, and for ever if a node is frozen during TLS. A socket that has received anything is never destroyed.
- */
-function trackSocket(address: string): (abandon: boolean) => void {
-  let own: Socket | undefined;
-  const onSocket = (message: unknown) => {
-    const { socket } = message as { socket: Socket };
-    socket.once("connectionAttempt", (ip: string, port: number) => {
-      if (address !== `${isIPv6(ip) ? `[${ip}]` : ip}:${port}` || trackedSockets.has(socket)) return;
-      if (!own || own.destroyed) trackedSockets.add((own = socket));
-    });
-  };
-  subscribe(NEW_SOCKETS, onSocket);
-  return (abandon) => {
-    unsubscribe(NEW_SOCKETS, onSocket);
-    if (abandon && own?.bytesRead === 0) own.destroy();
-  };
 }
 
 /** Sinon and Jest mark their replacement with one of these properties. */

@@ -5,7 +5,7 @@ import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/prot
 import { ChannelCredentials, status, type ChannelOptions } from "@grpc/grpc-js";
 
 import { abortable, after, nowMs } from "./clock.js";
-import { checkNextTick, Connection, isNextTickFake, type SendOptions } from "./connection.js";
+import { checkNextTick, Connection, isNextTickFake, type SendOptions, type Waiter } from "./connection.js";
 import type { Credentials } from "./credentials.js";
 import { Cluster, type StatusResponse } from "./gen/fencepost/v1/cluster_pb.js";
 import { StreamPause } from "./pipelines.js";
@@ -26,6 +26,7 @@ const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.enable_channelz": 0,
   "grpc.enable_http_proxy": 0,
   "grpc.service_config_disable_resolution": 1,
+  // Otherwise, all channels to an address would share one TCP connection.
   "grpc.use_local_subchannel_pool": 1,
   "grpc.initial_reconnect_backoff_ms": 100,
   "grpc.max_reconnect_backoff_ms": 1000,
@@ -33,9 +34,9 @@ const CHANNEL_OPTIONS: ChannelOptions = {
 };
 
 interface AttemptOptions<Response> extends SendOptions<Response> {
-  /** If set, the attempt fails when the node does not answer a probe within this time. */
+  /** Set for a request that stays open. The attempt fails when the node does not answer a probe within this time. */
   probeMs?: number;
-  /** By default the newest one. */
+  /** By default the newest main connection. */
   connection?: Connection;
 }
 
@@ -66,8 +67,10 @@ export class Node {
   readonly label: string;
   readonly #streamPause = new StreamPause();
   #foreignRetiredAt = -Infinity;
-  /** The last is the newest. The others are retired, but may still have calls. */
+  /** The main connections. The last is the newest. The others are retired, but may still have calls. */
   #connections: Connection[] = [];
+  /** For the long calls that do not fit on the main connection. The oldest is first. */
+  #extraConnections: Connection[] = [];
   readonly #probes = new Set<Probe>();
 
   constructor(
@@ -90,10 +93,11 @@ export class Node {
     options.signal?.throwIfAborted();
     if (this.closed) throw this.#closedError(false);
     const { probeMs, connection = this.#currentConnection() } = options;
-    const probe = probeMs ? (fail: (error: Error) => void) => this.#joinProbe(connection, probeMs, fail) : undefined;
     const { credentials } = this;
     try {
-      const response = await connection.send(method, request, options, probe);
+      const response = await (probeMs
+        ? this.#sendWaiter(connection, method, request, options, probeMs)
+        : connection.send(method, request, options));
       if (method.name === Cluster.method.status.name) this.onStatus?.(this, response as unknown as StatusResponse);
       return response;
     } catch (error) {
@@ -129,17 +133,49 @@ export class Node {
 
   close(): void {
     this.closed = true;
-    for (const connection of this.#connections) connection.close(() => this.#closedError(true));
+    for (const connection of [...this.#connections, ...this.#extraConnections])
+      connection.close(() => this.#closedError(true));
+  }
+
+  #sendWaiter<I extends DescMessage, O extends DescMessage>(
+    connection: Connection,
+    method: Method<I, O>,
+    request: MessageInitShape<I>,
+    options: SendOptions<MessageShape<O>>,
+    probeMs: number,
+  ): Promise<MessageShape<O>> {
+    const waiter: Waiter<MessageShape<O>> = {
+      whileOpen: (fail) => this.#joinProbe(connection, probeMs, fail),
+      sendElsewhere: (timeoutMs) => {
+        const rest = { ...options, timeoutMs, limitMs: timeoutMs, mayStream: false };
+        return this.#sendWaiter(this.#connectionWithRoom(), method, request, rest, probeMs);
+      },
+    };
+    return connection.send(method, request, options, waiter);
   }
 
   #currentConnection(): Connection {
     if (this.#connections.at(-1)?.isRetired ?? true) {
       this.#connections = [...this.#connections.filter(({ isClosed }) => !isClosed), this.#connect()];
+      // They may have the same fault as the main connection: old credentials, another cluster, or a forgetful NAT.
+      for (const extra of this.#extraConnections) extra.retire();
     }
     return this.#connections.at(-1)!;
   }
 
-  #connect(): Connection {
+  /** Returns a connection for one more long call. Filling the oldest first lets the newer ones become idle. */
+  #connectionWithRoom(): Connection {
+    const main = this.#currentConnection();
+    if (main.hasRoomForLongCall) return main;
+    const found = this.#extraConnections.find((extra) => !extra.isRetired && extra.hasRoomForLongCall);
+    if (found) return found;
+    const added = this.#connect(() => this.#connections.at(-1)!);
+    this.#extraConnections = [...this.#extraConnections.filter(({ isClosed }) => !isClosed), added];
+    return added;
+  }
+
+  /** With `main`, it is an extra connection. */
+  #connect(main?: () => Connection): Connection {
     const { name, address, credentials } = this;
     const { tls, accessToken } = credentials;
     const host = hostOf(name);
@@ -152,7 +188,7 @@ export class Node {
           checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
         })
       : ChannelCredentials.createInsecure();
-    return new Connection(this.label, address, security, options, accessToken, this.#streamPause);
+    return new Connection(this.label, address, security, options, accessToken, this.#streamPause, main);
   }
 
   #closedError(wasSent: boolean): StatusError {
@@ -209,6 +245,7 @@ export class Node {
       const isRefusal =
         error instanceof StatusError && (error.code === status.RESOURCE_EXHAUSTED || !isRetryable(error));
       if (!isRefusal && !(error instanceof OldCredentialsError)) {
+        if (!stop.signal.aborted && this.#extraConnections.includes(connection)) connection.retire();
         const failure = withEffect(error, true) as Error;
         for (const fail of waiters) fail(failure);
       }

@@ -3,6 +3,8 @@ import { IDLE_MS, Pipeline, type Operation, type PipelineCall, type Retirement }
 
 /** A stream costs as much as a call, and soon ends if it is idle. So it opens only after so many calls in a row. */
 export const CALLS_TO_OPEN = 8;
+/** A retired stream stays open while it has waiters, so such streams could fill a connection like long calls. */
+export const STREAMS_MAX = 16;
 const PAUSE_MS = 1000;
 const PAUSE_MS_MAX = 60_000;
 
@@ -38,10 +40,7 @@ export class Pipelines {
     const now = nowMs();
     this.#callsInRow = now - this.#activeAt > IDLE_MS ? 1 : this.#callsInRow + 1;
     this.#activeAt = now;
-    if (!this.#current && this.#callsInRow >= CALLS_TO_OPEN && now >= this.pause.until) {
-      this.#current = new Pipeline(this.label, this.startCall(), (why) => this.#onRetired(why));
-      this.#all = [...this.#all.filter(({ isCancelled }) => !isCancelled), this.#current];
-    }
+    if (!this.#current && this.#callsInRow >= CALLS_TO_OPEN && now >= this.pause.until) this.#openIfRoom();
     const pipeline = this.#current;
     if (pipeline) pipeline.send(operation);
     else operation.sendSingly();
@@ -62,6 +61,13 @@ export class Pipelines {
   /** Retires the stream after a timeout, unless it still completes other calls. */
   retireIfStuckSince(sinceMs: number): void {
     if (!this.#current?.progress.isCompleting(sinceMs)) this.retire();
+  }
+
+  #openIfRoom(): void {
+    this.#all = this.#all.filter(({ isCancelled }) => !isCancelled);
+    if (this.#all.length >= STREAMS_MAX) return;
+    this.#current = new Pipeline(this.label, this.startCall(), (why) => this.#onRetired(why));
+    this.#all.push(this.#current);
   }
 
   #onRetired(why: Retirement): void {

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { connect, createServer, type AddressInfo, type Socket } from "node:net";
-import { test, type TestContext } from "node:test";
+import { createServer, type AddressInfo } from "node:net";
+import { test } from "node:test";
 import { createSecureContext } from "node:tls";
 
 import { status } from "@grpc/grpc-js";
@@ -14,42 +14,10 @@ import { Cluster } from "../src/gen/fencepost/v1/cluster_pb.js";
 import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { Node } from "../src/node.js";
 import { failure, fakeCluster, noResponse, TTL_MS } from "./fake-cluster.js";
+import { listen, proxied } from "./proxy.js";
 import { collectWarnings, runScript, steppable, stopped, until } from "./support.js";
 
 const BOUNDED = { timeout: 50_000 };
-
-/** Starts a server, and returns its address and its connections. */
-async function listen(t: TestContext, onSocket: (socket: Socket) => void) {
-  const sockets: Socket[] = [];
-  const server = createServer((socket) => {
-    sockets.push(socket.on("error", () => {}));
-    onSocket(socket);
-  });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  t.after(() => {
-    for (const socket of sockets) socket.destroy();
-    server.close();
-  });
-  return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, sockets };
-}
-
-/** Returns an endpoint whose connections pass through a proxy. */
-async function proxied(t: TestContext) {
-  // eslint-disable-next-line @typescript-eslint/unbound-method -- bound below; the fake cluster replaces it
-  const { attempt } = Node.prototype;
-  const cluster = await fakeCluster(t);
-  const { address, sockets } = await listen(t, (socket) => {
-    const upstream = connect(Number(cluster.node.address.split(":")[1]), "127.0.0.1").on("error", () => {});
-    socket
-      .on("close", () => upstream.destroy())
-      .pipe(upstream)
-      .pipe(socket);
-  });
-  const endpoint = new Node(address, address, {});
-  t.after(() => endpoint.close());
-  const send = attempt.bind(endpoint);
-  return { ...cluster, sockets, send, ask: (timeoutMs: number) => send(Cluster.method.status, {}, { timeoutMs }) };
-}
 
 test("a timeout on a forgotten connection leads to a new one", BOUNDED, async (t) => {
   const { sockets, ask } = await proxied(t);

@@ -1,15 +1,18 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { EventEmitter } from "node:events";
 import { createRequire } from "node:module";
 import { test, type TestContext } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { status } from "@grpc/grpc-js";
 
+import { Connection } from "../src/connection.js";
 import { Issuer } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { ClientClosedError, type ClientOptions } from "../src/index.js";
 import { Node } from "../src/node.js";
-import { IDLE_MS } from "../src/pipeline.js";
-import { CALLS_TO_OPEN, StreamPause } from "../src/pipelines.js";
+import { IDLE_MS, type PipelineCall } from "../src/pipeline.js";
+import { CALLS_TO_OPEN, Pipelines, StreamPause, STREAMS_MAX } from "../src/pipelines.js";
 import { Router } from "../src/router.js";
 import {
   delayed,
@@ -433,6 +436,46 @@ for (const [kind, waitMs] of [
     await until(() => isStreamed(waitMs));
   });
 }
+
+test("waits that leave their stream do not fill the main connection", BOUNDED, async (t) => {
+  const { client, open, step, acquire } = await stoppedCluster(t);
+  const stream = await open();
+  const grant = delayed(granted());
+  acquire.usually = grant.handler;
+  const before = acquire.requests.length;
+  const sends = t.mock.method(Connection.prototype, "send");
+  setImmediate(step, 300);
+  const options = { ttlMs: TTL_MS, waitMs: TTL_MS };
+  const holds = Array.from({ length: 60 }, () => client.hold("a", options, (lease) => lease.token));
+  await until(() => acquire.requests.length === before + 60);
+  assert.ok(stream.requests.length < 20);
+  assert.equal(new Set(sends.mock.calls.map((call) => call.this)).size, 2);
+  grant.respond();
+  assert.deepEqual(await Promise.all(holds), Array(60).fill(TOKEN));
+});
+
+test("retired streams with waiters do not fill the main connection", BOUNDED, async (t) => {
+  const { step } = stopTime(t);
+  let opened = 0;
+  const startCall = () => {
+    opened += 1;
+    const call = Object.assign(new EventEmitter(), { write() {}, cancel() {} });
+    setImmediate(() => call.emit("data", { id: 0n }));
+    return call as unknown as PipelineCall;
+  };
+  const pipelines = new Pipelines("node", new StreamPause(), startCall);
+  const request = { case: "acquire", value: { waitMs: 1n } } as const;
+  const wait = () =>
+    pipelines.send({ request, started: 0, timeoutMs: 1, onResponse() {}, onFailure() {}, sendSingly() {} });
+  for (let n = 0; n < STREAMS_MAX + 3; n++) {
+    for (let calls = 0; calls < CALLS_TO_OPEN; calls++) wait();
+    await nextTurn(); // The stream has answered its probe, so it is open.
+    wait();
+    pipelines.retire();
+    step(1000);
+  }
+  assert.equal(opened, STREAMS_MAX);
+});
 
 for (const [turnMs, streamedMax] of [
   [5, 24],
