@@ -2,13 +2,14 @@ import { status } from "@grpc/grpc-js";
 
 import { ATTEMPT_MS } from "./call.js";
 import { after, nowMs, onAbort, within } from "./clock.js";
+import type { CombinedWarnings } from "./combined-warnings.js";
 import { ClientClosedError } from "./errors.js";
 import { Issuer, type EndedHow } from "./gen/fencepost/v1/issuer_pb.js";
 import type { GrantKey } from "./lease.js";
 import { isNodeAtLimit, isRetryable, StatusError } from "./status.js";
 import type { CallParameters, Transport } from "./transport.js";
 import { TTL_MS_MIN } from "./validate.js";
-import { beforeExit, warn } from "./warning.js";
+import { beforeExit } from "./warning.js";
 
 /** About 10 MB. */
 const FAILED_MAX = 10_000;
@@ -45,7 +46,8 @@ interface CleanupJob {
   giveUpAt: number;
   /** The time for the first attempt of its next turn. */
   attemptMs: number;
-  hasFailed?: boolean;
+  /** Set at its first failure. It leaves out the time in which the job has waited behind others that got responses. */
+  failingSince?: number;
   hasWarned: boolean;
   onGiveUp?: () => void;
   resolve(how: EndedHow | undefined): void;
@@ -58,11 +60,14 @@ interface CleanupJob {
  * answers nothing. When any job succeeds, they all continue.
  */
 export class Cleanup {
+  /** When the cluster last responded to a job, by `nowMs`. */
+  respondedAt = -Infinity;
   readonly #jobs = new Set<CleanupJob>();
   readonly #ready = new Set<CleanupJob>();
   readonly #parked = new Set<CleanupJob>();
   readonly #closed = new AbortController();
   #retrying?: CleanupJob;
+  #addedAt = -Infinity;
   #unansweredAt = -Infinity;
   #cause = "";
   #isReviewDue = false;
@@ -70,6 +75,7 @@ export class Cleanup {
 
   constructor(
     private readonly transport: Transport,
+    private readonly warnings: CombinedWarnings,
     private readonly failedMax = FAILED_MAX,
   ) {
     // Keeps the shared listener in place, so that no release pays for adding it.
@@ -84,7 +90,7 @@ export class Cleanup {
     onGiveUp?: () => void,
   ): Promise<EndedHow | undefined> {
     return new Promise((resolve) => {
-      const addedAt = nowMs();
+      const addedAt = (this.#addedAt = nowMs());
       const giveUpAt = addedAt + Math.max(retryMs, this.transport.timeoutMs);
       const job = { key, minimum, addedAt, giveUpAt, attemptMs: ATTEMPT_MS, hasWarned: false, onGiveUp, resolve };
       this.#jobs.add(job);
@@ -93,18 +99,17 @@ export class Cleanup {
     });
   }
 
-  /** Waits for the jobs, for a limited time. Only one caller may wait at a time. */
+  /** Waits for the jobs, until none has begun or got a response for the timeout. Only one caller may wait at a time. */
   async drain(): Promise<void> {
-    const newest = [...this.#jobs].at(-1);
-    if (!newest) return;
-    const waitMs = Math.max(CLOSE_MS_MIN, newest.addedAt + this.transport.timeoutMs - nowMs());
-    await within(waitMs, new Promise<void>((resolve) => (this.#onEmpty = resolve)));
+    const restMs = () => Math.max(this.#addedAt, this.respondedAt) + this.transport.timeoutMs - nowMs();
+    for (let ms = Math.max(CLOSE_MS_MIN, restMs()); ms > 0 && this.#jobs.size > 0; ms = restMs())
+      await within(ms, new Promise<void>((resolve) => (this.#onEmpty = resolve)));
   }
 
   /** Drains, and then gives up the rest. */
   async close(): Promise<void> {
     await this.drain();
-    for (const job of this.#jobs) this.#giveUp(job, "the client was closed");
+    for (const job of this.#jobs) this.#giveUp(job, "closed", "the client was closed");
     this.#closed.abort(new ClientClosedError());
   }
 
@@ -128,11 +133,12 @@ export class Cleanup {
   async #run(job: CleanupJob): Promise<void> {
     try {
       this.#finish(job, await this.#send(job));
+      this.respondedAt = nowMs();
       for (const parked of this.#parked) this.#ready.add(parked);
       this.#parked.clear();
     } catch (error) {
       if (error === HELD_BACK || isRetryable(error)) this.#park(job);
-      else this.#giveUp(job, (error as Error).message);
+      else this.#giveUp(job, `refused with ${(error as Partial<StatusError>).code}`, (error as Error).message);
     }
     if (this.#retrying === job) this.#retrying = undefined;
     this.#dispatch();
@@ -148,9 +154,9 @@ export class Cleanup {
       attemptMs: job.attemptMs,
       lane: this.#retrying === job ? "immediate" : "cleanup",
       isBackground: true,
-      isRetry: job.hasFailed,
+      isRetry: job.failingSince !== undefined,
       onFailure: (error) => {
-        job.hasFailed = true;
+        job.failingSince = this.#failingSince(job);
         this.#cause = error.message;
         // A node that refuses one request for now may accept the others.
         if (!isNodeAtLimit(error)) this.#unansweredAt = nowMs();
@@ -165,6 +171,7 @@ export class Cleanup {
     if ("requestId" in job.key) {
       const token = await this.#withdraw(job, job.key, parameters);
       if (!token) return undefined;
+      this.respondedAt = nowMs();
       job.key = { resource: job.key.resource, holder: job.key.holder, token };
     }
     const { key } = job;
@@ -206,7 +213,7 @@ export class Cleanup {
     if (this.#parked.size < this.failedMax) return;
     let first = job;
     for (const other of this.#parked) if (other.giveUpAt < first.giveUpAt) first = other;
-    this.#giveUp(first, `more than ${this.failedMax} requests have failed`);
+    this.#giveUp(first, "too many", `more than ${this.failedMax} requests have failed`);
   }
 
   #reviewLater(): void {
@@ -221,31 +228,40 @@ export class Cleanup {
   }
 
   #warnOfAll(): void {
+    const problem = `may stay locked until its lease expires, because the process ends: ${this.#cause}`;
     for (const job of this.#jobs) {
-      if (!job.hasWarned)
-        warn(`${job.key.resource} may stay locked until its lease expires, because the process ends: ${this.#cause}`);
-      job.hasWarned = true;
+      if (!job.hasWarned) this.#warn(job, "process ends", problem);
     }
+    this.warnings.flush();
   }
 
-  /** Gives up the jobs whose time has ended, and warns of one that has failed for the client's timeout. */
+  /** A job that is only held back counts as failing once no other job gets a response. */
+  #failingSince(job: CleanupJob): number {
+    return job.failingSince ?? Math.max(job.addedAt, this.respondedAt);
+  }
+
+  /** Gives up the jobs whose time has ended, and warns of those that have failed for the client's timeout. */
   #review(): void {
     this.#isReviewDue = false;
     const now = nowMs();
     const failed = this.#retrying ? [this.#retrying, ...this.#parked] : [...this.#parked];
-    for (const job of failed) if (now >= job.giveUpAt) this.#giveUp(job, this.#cause);
+    for (const job of failed) if (now >= job.giveUpAt) this.#giveUp(job, "time is up", this.#cause);
     const remaining = failed.filter((job) => this.#jobs.has(job));
-    const late = remaining.find((job) => !job.hasWarned && now - job.addedAt >= this.transport.timeoutMs);
-    if (late) {
-      late.hasWarned = true;
-      warn(`${late.key.resource} may still be locked; its release continues in the background: ${this.#cause}`);
+    for (const job of remaining) {
+      if (!job.hasWarned && now - this.#failingSince(job) >= this.transport.timeoutMs)
+        this.#warn(job, "late", `may still be locked; its release continues in the background: ${this.#cause}`);
     }
     if (remaining.length > 0) this.#reviewLater();
   }
 
-  #giveUp(job: CleanupJob, why: string): void {
+  #warn(job: CleanupJob, cause: string, problem: string): void {
+    job.hasWarned = true;
+    this.warnings.add(cause, job.key.resource, `${job.key.resource} ${problem}`);
+  }
+
+  #giveUp(job: CleanupJob, cause: string, why: string): void {
     if (!this.#jobs.has(job)) return;
-    warn(`${job.key.resource} may stay locked until its lease expires, because its release was given up: ${why}`);
+    this.#warn(job, cause, `may stay locked until its lease expires, because its release was given up: ${why}`);
     job.onGiveUp?.();
     this.#finish(job, undefined);
   }

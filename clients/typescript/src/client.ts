@@ -1,6 +1,7 @@
 import { Calls } from "./call.js";
 import { Cleanup } from "./cleanup.js";
 import { nowMs, onAbort } from "./clock.js";
+import { CombinedWarnings } from "./combined-warnings.js";
 import { CallFailedError, ClientClosedError, InvalidArgumentError, NotAcquiredError } from "./errors.js";
 import { EventQueue } from "./events.js";
 import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
@@ -113,13 +114,15 @@ export class Client {
     const onClusterReplaced = () => renewer.endAll(CLUSTER_REPLACED);
     const transport = given ?? new Calls(settings, onClusterReplaced, events, () => renewer.hasLeases);
     const renewer: Renewer = new Renewer(transport);
-    const cleanup = new Cleanup(transport);
+    const warnings = new CombinedWarnings();
+    const cleanup = new Cleanup(transport, warnings);
     const holderStart = [...settings.holder].slice(0, HOLDER_START_CHARS).join("");
     const change: Session["change"] = (signal, call) => this.#cancellable([signal], call, { canHaveHadEffect: true });
     this.#session = {
       transport,
       renewer,
       cleanup,
+      warnings,
       events,
       holderStart,
       unreleased: new Set(),
@@ -441,8 +444,8 @@ export class Client {
    * A call from the function of a hold, or from a callback that it has registered, does not wait for that hold. The
    * client keeps renewing its lease, and releases it if the function ends within the timeout.
    *
-   * In an outage, it gives the releases up after one more timeout, and warns of what may stay locked. It then waits at
-   * most 1 s for the listener.
+   * It waits for the releases as long as the cluster completes them. After a timeout without any response, it gives the
+   * rest up, and warns of what may stay locked. It then waits at most 1 s for the listener.
    */
   close(): Promise<void> {
     const own = holdsOfCaller().filter((hold) => this.#session.unreleased.has(hold));
@@ -457,7 +460,7 @@ export class Client {
 
   /** Closes the client. It calls `resumeCaller` early if only the caller's `own` holds are left to wait for. */
   async #shutDown(own: readonly Hold[], resumeCaller: () => void): Promise<void> {
-    const { transport, renewer, cleanup, events, unreleased } = this.#session;
+    const { transport, renewer, cleanup, warnings, events, unreleased } = this.#session;
     this.#closed.abort(new ClientClosedError());
     renewer.askAllToStop();
     await Promise.allSettled(this.#calls);
@@ -469,13 +472,16 @@ export class Client {
     if (own.some((hold) => hold.isAwaited) && nowMs() < workEnd) {
       // The caller may end the process next.
       await cleanup.drain();
+      await warnings.deliver();
       await events?.close();
       resumeCaller();
-      await awaitWork(own, workEnd);
+      // Thousands of releases must not use up the time of the caller's work.
+      await awaitWork(own, Math.max(workEnd, cleanup.respondedAt + transport.timeoutMs));
     }
     for (const hold of unreleased) hold.abandon();
     await cleanup.close();
     transport.close();
+    await warnings.deliver();
     await events?.close();
   }
 

@@ -3,6 +3,7 @@ import { status } from "@grpc/grpc-js";
 import { Acquisition, type LockRequest } from "./acquisition.js";
 import type { Cleanup } from "./cleanup.js";
 import { after, Instant, nowMs, onAbort } from "./clock.js";
+import type { CombinedWarnings } from "./combined-warnings.js";
 import { Countdown } from "./countdown.js";
 import { InvalidArgumentError, NotAcquiredError, type LeaseLostError } from "./errors.js";
 import type { EventQueue, NotAcquiredReason } from "./events.js";
@@ -30,6 +31,7 @@ export interface Session {
   transport: Transport;
   renewer: Renewer;
   cleanup: Cleanup;
+  warnings: CombinedWarnings;
   events: EventQueue | undefined;
   holderStart: string;
   /** The holds that a closing client must release or wait for. */
@@ -315,8 +317,10 @@ export class Hold {
   /** Leaves the locks of running work to expire, unless it has reached its maximum hold. */
   abandon(): void {
     const names = this.#working.filter((grant) => grant.protectsWork()).map(({ key }) => key.resource);
-    if (names.length > 0)
-      warn(`the work of ${names.join(", ")} has outlasted the client; its lock is not released, and will expire`);
+    if (names[0]) {
+      const message = `the work of ${names.join(", ")} has outlasted the client; its lock is not released, and will expire`;
+      this.session.warnings.add("outlasted", names[0], message);
+    }
     for (const grant of this.#working) grant.end(CLOSED);
     if (!this.#working.some((grant) => grant.isPastMaximum)) this.#locks.clear();
     void this.releaseAll();

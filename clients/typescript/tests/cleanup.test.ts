@@ -1,15 +1,27 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 
 import { status } from "@grpc/grpc-js";
 
 import { Calls } from "../src/call.js";
 import { Cleanup } from "../src/cleanup.js";
 import { monotonic } from "../src/clock.js";
+import { CombinedWarnings } from "../src/combined-warnings.js";
 import { Node } from "../src/node.js";
 import { resolveSettings } from "../src/settings.js";
 import { StatusError } from "../src/status.js";
-import { failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
+import {
+  delayed,
+  failure,
+  fakeCluster,
+  granted,
+  noResponse,
+  outcome,
+  resourcesOf,
+  TOKEN,
+  TTL_MS,
+} from "./fake-cluster.js";
 import { collectWarnings, runScript, steppable, until } from "./support.js";
 
 const BOUNDED = { timeout: 50_000 };
@@ -39,7 +51,7 @@ test("an outage retries one request, and keeps a limited number", async (t) => {
   const warnings = collectWarnings(t);
   const calls = new Calls(resolveSettings({ endpoints: node.address, timeoutMs: 60_000 }, {}), () => {});
   t.after(() => calls.close());
-  const cleanup = new Cleanup(calls, 3);
+  const cleanup = new Cleanup(calls, new CombinedWarnings(), 3);
   const add = (resource: string, ms: number) => cleanup.add({ resource, holder: "h", token: TOKEN }, ms);
   release.usually = outage;
   const tasks = [add("first", TTL_MS)];
@@ -149,6 +161,39 @@ test("closing gives up after the timeout, and names the resource", BOUNDED, asyn
   steppable(t, monotonic)(60_000);
   await client.close();
   assert.match(warnings.join(), /left\/behind may stay locked.*closed/);
+});
+
+test("closing waits beyond the timeout while the cluster completes releases", BOUNDED, async (t) => {
+  const { client, release } = await fakeCluster(t, 1, { timeoutMs: 1000 });
+  const warnings = collectWarnings(t);
+  const leases = await Promise.all(Array.from({ length: 10 }, (_, n) => client.acquire(`r${n}`)));
+  let turn = Promise.resolve();
+  release.usually = () => (turn = turn.then(() => setTimeout(250))).then(released);
+  for (const lease of leases) void lease.release();
+  await client.close();
+  assert.deepEqual(warnings, []);
+});
+
+test("a request that has waited behind successful ones is not late at its first failure", BOUNDED, async (t) => {
+  const { client, release } = await fakeCluster(t);
+  const warnings = collectWarnings(t);
+  const step = steppable(t, monotonic);
+  const leases = [await client.acquire("a", { ttlMs: TTL_MS }), await client.acquire("b", { ttlMs: TTL_MS })];
+  const [first, second] = [delayed(released()), delayed(undefined)];
+  release.usually = ({ resource }) => (resource === "a" ? first.handler() : second.handler().then(outage));
+  const [a] = leases.map((lease) => lease.release());
+  await until(() => release.requests.length === 2);
+  step(59_900);
+  first.respond();
+  await a;
+  second.respond();
+  // The pauses between so many attempts outlast the first review.
+  await until(() => release.requests.length >= 9);
+  assert.deepEqual(warnings, []);
+  step(60_000);
+  await until(() => warnings.length);
+  assert.match(warnings[0]!, /^b may still be locked/);
+  release.usually = released;
 });
 
 test("a logger that throws ends no wait and no cleanup", BOUNDED, async (t) => {
