@@ -1,5 +1,6 @@
 import { status } from "@grpc/grpc-js";
 
+import type { Claims } from "./claims.js";
 import type { RequestKey } from "./cleanup.js";
 import { Instant, nowMs, sleep } from "./clock.js";
 import { CallFailedError, NotAcquiredError } from "./errors.js";
@@ -12,8 +13,6 @@ import { checkIssuer, refusalOf, type Ticket } from "./ticket.js";
 import type { CallParameters, Lane, Transport } from "./transport.js";
 import { DAY_MS } from "./validate.js";
 
-/** A grant from the queue lasts 2 s until its first renewal, which must be enough to try several nodes. */
-const CLAIM_ATTEMPT_MS = 500;
 const RESTART_PAUSE_MS = 30;
 const MISSED_TURN = new Error("the request has lost its position or its turn");
 
@@ -55,6 +54,7 @@ export class Acquisition {
 
   constructor(
     private readonly transport: Transport,
+    private readonly claims: Claims,
     { resource, holder, ttlMs, waitMs, timeoutMs, nextLane, latest, afterOutage, onFailure }: LockRequest,
   ) {
     this.#names = { resource, holder };
@@ -190,21 +190,15 @@ export class Acquisition {
     // With a TTL of at most 2 s, a grant from the queue already has its whole lease.
     const isShort = granted.afterWait && leaseMs !== BigInt(this.#ttlMs);
     if (isShort || granted.replayed || firstSent.elapsedMs() > this.#ttlMs / 3) {
-      const request = () => {
-        sent = new Instant();
-        return { items: [key] };
-      };
-      const limits = {
+      const claimed = await this.claims.claim(key, {
         signal,
-        lane: "immediate" as const,
-        attemptMs: CLAIM_ATTEMPT_MS,
         timeoutMs: this.#timeoutMs + this.#remainingWaitMs(),
         afterOutage: this.#afterOutage,
         onFailure: this.#onFailure,
-      };
-      const outcome = (await this.transport.call(Issuer.method.renew, request, limits)).outcomes[0]?.outcome;
-      if (outcome?.case !== "renewed") return outcome;
-      leaseMs = outcome.value.leaseMs;
+      });
+      if (claimed.outcome?.case !== "renewed") return claimed.outcome;
+      sent = claimed.sent;
+      leaseMs = claimed.outcome.value.leaseMs;
     }
     return new Grant(key, this.transport.cluster.issuer, this.#ttlMs, { sent, leaseMs: Number(leaseMs) });
   }

@@ -1,4 +1,5 @@
 import { Calls } from "./call.js";
+import { Claims } from "./claims.js";
 import { Cleanup } from "./cleanup.js";
 import { nowMs, onAbort } from "./clock.js";
 import { CombinedWarnings } from "./combined-warnings.js";
@@ -121,6 +122,7 @@ export class Client {
     this.#session = {
       transport,
       renewer,
+      claims: new Claims(transport),
       cleanup,
       warnings,
       events,

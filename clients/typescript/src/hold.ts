@@ -1,6 +1,7 @@
 import { status } from "@grpc/grpc-js";
 
 import { Acquisition, type LockRequest } from "./acquisition.js";
+import type { Claims } from "./claims.js";
 import type { Cleanup } from "./cleanup.js";
 import { after, Instant, nowMs, onAbort } from "./clock.js";
 import type { CombinedWarnings } from "./combined-warnings.js";
@@ -30,6 +31,7 @@ const CANCELLED_WAIT_MS = 250;
 export interface Session {
   transport: Transport;
   renewer: Renewer;
+  claims: Claims;
   cleanup: Cleanup;
   warnings: CombinedWarnings;
   events: EventQueue | undefined;
@@ -147,7 +149,7 @@ export class Hold {
       afterOutage: this.noteOutage,
       onFailure: outages?.onFailure ?? onFailure,
     };
-    const acquisition = new Acquisition(transport, request);
+    const acquisition = new Acquisition(transport, this.session.claims, request);
     // An election has no error that could say this.
     if (waitMs === Infinity && this.session.renewer.holds(resource))
       warn(`an election must wait${this.reentryHint([resource])}`);
@@ -167,7 +169,7 @@ export class Hold {
     const { resource, holder } = ticket;
     const { timeoutMs, nextLane } = this;
     const request = { resource, holder, ttlMs: this.times.ttlMs, waitMs: 0, timeoutMs, nextLane };
-    const acquisition = new Acquisition(this.session.transport, request);
+    const acquisition = new Acquisition(this.session.transport, this.session.claims, request);
     return this.#obtain(resource, acquisition, () => acquisition.resume(ticket, signal));
   }
 

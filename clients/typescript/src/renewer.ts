@@ -10,7 +10,7 @@ import { StallMeter } from "./stalls.js";
 import type { Transport } from "./transport.js";
 
 /** The protocol's limit for one Renew. */
-const BATCH_MAX = 400;
+export const BATCH_MAX = 400;
 
 /** The grants of one Renew in progress. */
 interface Batch {
