@@ -1,7 +1,7 @@
 import { status } from "@grpc/grpc-js";
 
 import { ATTEMPT_MS } from "./call.js";
-import { after, nowMs, onAbort, within } from "./clock.js";
+import { after, afterReading, nowMs, onAbort } from "./clock.js";
 import type { CombinedWarnings } from "./combined-warnings.js";
 import { ClientClosedError } from "./errors.js";
 import { Issuer, type EndedHow } from "./gen/fencepost/v1/issuer_pb.js";
@@ -103,7 +103,14 @@ export class Cleanup {
   async drain(): Promise<void> {
     const restMs = () => Math.max(this.#addedAt, this.respondedAt) + this.transport.timeoutMs - nowMs();
     for (let ms = Math.max(CLOSE_MS_MIN, restMs()); ms > 0 && this.#jobs.size > 0; ms = restMs())
-      await within(ms, new Promise<void>((resolve) => (this.#onEmpty = resolve)));
+      await this.#awaitEmpty(ms);
+  }
+
+  /** After a stall of the process, it first lets the responses arrive, which may show that the cluster works. */
+  async #awaitEmpty(ms: number): Promise<void> {
+    let cancel = () => {};
+    await new Promise<void>((resolve) => (cancel = afterReading(ms, (this.#onEmpty = resolve))));
+    cancel();
   }
 
   /** Drains, and then gives up the rest. */

@@ -6,7 +6,7 @@ import { test, type TestContext } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
-import { Connection } from "../src/connection.js";
+import { Connection, EXTRA_LONG_CALLS_MAX, MAIN_LONG_CALLS_MAX } from "../src/connection.js";
 import type { CallFailedError, ClientOptions } from "../src/index.js";
 import { Node } from "../src/node.js";
 import { Retries } from "../src/retries.js";
@@ -64,6 +64,8 @@ async function virtualCluster(t: TestContext, size = 1, options: ClientOptions =
   let open = 0;
   t.after(() => (Connection.prototype.send = send));
   Connection.prototype.send = function (method, ...rest) {
+    // A waiter without room passes through here again, on an extra connection.
+    if (rest[2] && !this.hasRoomForLongCall) return send.bind(this)(method, ...rest);
     sent.push(method.name);
     open += 1;
     return send
@@ -186,19 +188,20 @@ test("a collapsed window and slow disks cost none of 1,000 waiters its position 
   }
   await settle(() => 1000);
 
-  // The node freezes. After the timeout of one probe, the clock stands still, and no call completes.
+  // The node freezes. After the timeout of a probe on each connection, the clock stands still, and no call completes.
   let probes = 0;
   nodeStatus.usually = () => (nodeStatus.nodes.at(-1) === node ? ((probes += 1), noResponse()) : IN_TOUCH);
   collapse();
-  await until(() => probes);
+  await until(() => probes >= 1 + Math.ceil((1000 - MAIN_LONG_CALLS_MAX) / EXTRA_LONG_CALLS_MAX));
   advance(500);
   await until(() => acquire.requests.length === 2000);
   collapse();
   grants.respond();
-  await until(() => renew.requests.length === 1000);
+  const claims = () => renew.requests.flatMap(({ items }) => items).length;
+  await until(() => claims() === 1000 && queue.length === renew.requests.length);
   for (const respond of queue) respond();
   await holds;
-  assert.deepEqual([acquire.requests.length, renew.requests.length], [2000, 1000]);
+  assert.deepEqual([acquire.requests.length, claims()], [2000, 1000]);
 });
 
 for (const [call, timeoutMs] of [["claim", 500] as const, ["release", 1000] as const]) {
