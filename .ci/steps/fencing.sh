@@ -15,19 +15,21 @@ step_probe() {
     suite_tests system-probe
 }
 
-# Tests the recipes for payments and leaders with clusters in memory, and lints the other recipes in Python.
+# Tests the recipes for payments, leaders and partitions with clusters in memory, and lints the other recipes in Python.
 # Needs: Go, Python
 step_payment() {
-    local python="$PWD/target/payment-recipe"
+    local python="$PWD/target/payment-recipe" recipe
     install_python_client "$python" -c "$PWD/tests/integrations/recipes/gevent.txt" mypy ruff celery-types click types-gevent
     lint_python_recipes "$python" examples/recipes tests/integrations/recipes/*.py
-    "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{gevent_hold,leader,payment}.py tests/integrations/recipes/*.py
+    "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{gevent_hold,leader,partitions,payment}.py tests/integrations/recipes/*.py
     PYTHONPATH=examples/recipes "$python/bin/python" -B -m pytest --quiet -p no:cacheprovider \
-        tests/integrations/recipes/test_{leader_in_memory,payment}.py
+        tests/integrations/recipes/test_{leader_in_memory,partitions_in_memory,payment}.py
     # With this constraint, the compiler and vet refuse whatever the client's oldest Go lacks.
-    diff <(sed -En 's|^go (1\.[0-9]+).*|//go:build go\1|p' clients/go/go.mod) <(head -1 clients/go/examples/leader/leader.go)
-    go_examples vet ./leader
-    go_examples test -vet=off ./leader
+    for recipe in leader/leader.go partitions/pool.go; do
+        diff <(sed -En 's|^go (1\.[0-9]+).*|//go:build go\1|p' clients/go/go.mod) <(head -1 "clients/go/examples/$recipe")
+    done
+    go_examples vet ./leader ./partitions
+    go_examples test -vet=off ./leader ./partitions
 }
 
 # install_python_client DIRECTORY PACKAGE...: creates an environment in which the client of this checkout can be tested.
@@ -41,7 +43,7 @@ go_examples() {
     CGO_ENABLED=0 GOWORK=off go -C clients/go/examples "$@"
 }
 
-# Tests the recipes for other stacks, Redis, outages, BullMQ and gevent.
+# Tests the recipes for other stacks, Redis, outages, partitions, BullMQ and gevent.
 # Needs: root, micromamba, Go, Node.js, Python
 step_recipes() {
     php -r 'exit((int) !extension_loaded("pdo_pgsql"));' &>/dev/null || apt_install php-cli php-pgsql
@@ -61,6 +63,7 @@ step_recipes() {
     install_python_client "$leaders" -r "$PWD/tests/integrations/recipes/gevent.txt"
     go_examples build -ldflags=-w -o "$leaders/bin/go-leader" ./leader
     FENCEPOST_BINARY="$(debug_binary)" tests/integrations/recipes/run "$packages" "$python" "$leaders"
+    FENCEPOST_BINARY="$(debug_binary)" tests/integrations/recipes/partitions
 }
 
 # install_python_recipe DIRECTORY RECIPE REQUIREMENTS: creates an environment, and copies the recipe into it.

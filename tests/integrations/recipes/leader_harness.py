@@ -1,5 +1,9 @@
-"""Real nodes, PostgreSQL and processes for test_leader.py. All times are those of the wall clock, which PostgreSQL shares."""
+"""Real nodes, PostgreSQL and processes for test_leader.py. The tests of other recipes also use the nodes and processes.
 
+All times are those of the wall clock, which PostgreSQL shares.
+"""
+
+import http.client
 import os
 import socket
 import subprocess
@@ -7,7 +11,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
@@ -57,27 +61,39 @@ class Cluster:
     def __init__(self, directory: Path) -> None:
         self.binary = os.environ.get("FENCEPOST_BINARY", "fencepost")
         self._directory = directory
-        self._nodes: list[subprocess.Popen[bytes]] = []
+        self._nodes: dict[int, subprocess.Popen[bytes]] = {}
         with ExitStack() as stack:
             addresses = [address_of(stack.enter_context(listen())) for _ in range(9)]
         self.endpoints, self._peers, self._http = addresses[:3], addresses[3:6], addresses[6:]
 
     def start(self) -> None:
+        """Starts each node that is not running."""
         peers = ",".join(f"{index + 1}={address}" for index, address in enumerate(self._peers))
-        for index in range(3):
+        for index in {0, 1, 2} - self._nodes.keys():
             command = ["env", "FENCEPOST_JOIN=false", self.binary, "serve"]
             command += ["--issuer", "dev", "--data-dir", f"data-{index}", "--peers", peers]
             command += ["--listen", self.endpoints[index], "--peer-listen", self._peers[index]]
             command += ["--http-listen", self._http[index]]
             command += ["--election-min", "1s", "--election-max", "1500ms"]  # A busy machine must cause no elections.
             with (self._directory / f"node-{index}.log").open("a") as log:
-                self._nodes.append(subprocess.Popen(command, cwd=self._directory, stdout=log, stderr=log))
+                self._nodes[index] = subprocess.Popen(command, cwd=self._directory, stdout=log, stderr=log)
 
     def kill(self) -> None:
-        for node in self._nodes:
+        for node in self._nodes.values():
             node.kill()
         while self._nodes:
-            self._nodes.pop().wait()
+            self._nodes.popitem()[1].wait()
+
+    def kill_leader(self) -> None:
+        [index] = filter(self._is_leader, self._nodes)
+        leader = self._nodes.pop(index)
+        leader.kill()
+        leader.wait()
+
+    def _is_leader(self, index: int) -> bool:
+        with closing(http.client.HTTPConnection(self._http[index], timeout=PATIENCE)) as connection:
+            connection.request("GET", "/metrics")
+            return b'fencepost_role{role="leader"} 1' in connection.getresponse().read()
 
 
 class Link:
