@@ -184,8 +184,7 @@ impl WaitingCalls {
         if table.stopping {
             return Err(WaitError::Stopping);
         }
-        let is_exempt = |client| table.clients.is_exempt(client);
-        if table.count >= WAITING_CALLS_MAX && !client.as_ref().is_some_and(is_exempt) {
+        if table.count >= WAITING_CALLS_MAX {
             let max = WAITING_CALLS_MAX;
             return Err(WaitError::TooMany { max });
         }

@@ -13,6 +13,10 @@ use fencepost_core::{
 
 use super::WaitError;
 
+/// Calls for free locks may exceed a client's share by one part in this many, so that its waiters do not keep it from them.
+/// They need a limit too, because such a call waits after all if another one gets the lock first.
+const FREE_LOCK_RESERVE: usize = 16;
+
 /// The client of a waiting call.
 #[derive(Debug, Clone)]
 pub struct WaitingClient {
@@ -24,7 +28,7 @@ pub struct WaitingClient {
     pub nodes: usize,
     /// The request is already in the queue, so the limits do not apply.
     pub is_queued: bool,
-    /// The resource has no holder, so the request will hardly wait.
+    /// The resource has no holder, so the call may use the reserve for free locks.
     pub is_free: bool,
 }
 
@@ -33,13 +37,6 @@ pub struct WaitingClient {
 pub(super) struct ClientCounts(BTreeMap<(IpAddr, Option<ResourceName>), usize>);
 
 impl ClientCounts {
-    /// Whether a call may pass the limits because it asks for a free lock. Only one call for each resource may, because
-    /// further ones would wait behind it.
-    pub(super) fn is_exempt(&self, client: &WaitingClient) -> bool {
-        let key = || (client.address, Some(client.resource.clone()));
-        client.is_free && !self.0.contains_key(&key())
-    }
-
     pub(super) fn add(&mut self, client: &WaitingClient) -> Result<(), WaitError> {
         let resource = Some(client.resource.clone());
         let limits = [(None, WAITERS_MAX), (resource, WAITERS_PER_RESOURCE_MAX)];
@@ -47,8 +44,8 @@ impl ClientCounts {
         for (resource, limit) in &limits {
             let max = client_share(*limit, client.nodes);
             let waiting = self.0.get(&(address, resource.clone()));
-            let is_full = waiting.is_some_and(|waiting| *waiting >= max);
-            if is_full && !client.is_queued && !self.is_exempt(client) {
+            let reserve = usize::from(client.is_free) * max / FREE_LOCK_RESERVE;
+            if !client.is_queued && waiting.is_some_and(|waiting| *waiting >= max + reserve) {
                 return Err(WaitError::TooManyFromClient {
                     address: client.address,
                     max,
@@ -96,22 +93,16 @@ mod tests {
     }
 
     #[test]
-    fn a_client_at_its_limit_can_still_ask_for_a_free_lock() {
+    fn a_client_at_its_limit_has_a_reserve_for_free_locks() {
         let mut clients = ClientCounts::default();
-        let add = |n: &usize| {
-            clients
-                .add(&client("10.0.0.1", &n.to_string(), false))
-                .is_ok()
+        let mut admitted = |is_free| {
+            let calls = (0..).map(|n| WaitingClient {
+                is_free,
+                ..client("10.0.0.1", &format!("lock/{n}"), false)
+            });
+            calls.take_while(|call| clients.add(call).is_ok()).count()
         };
-        assert_eq!((0..).take_while(add).count(), 16_384);
-        let mut further = client("10.0.0.1", "printer", false);
-        assert!(clients.add(&further).is_err());
-        further.is_free = true;
-        assert!(clients.add(&further).is_ok());
-        assert!(
-            clients.add(&further).is_err(),
-            "it would wait for the first"
-        );
+        assert_eq!([admitted(false), admitted(true)], [16_384, 1_024]);
     }
 
     #[test]
