@@ -55,10 +55,13 @@ impl Repeats {
             return Some(line);
         };
         counted.count += 1;
-        counted.last = Some(line);
+        let replaced = counted.last.replace(line);
         if counted.names.len() < NAMES_MAX && !counted.names.iter().any(|known| known == name) {
             counted.names.push(name.to_owned());
         }
+        // A line has a span, whose end may call the subscriber.
+        drop(causes);
+        drop(replaced);
         None
     }
 
