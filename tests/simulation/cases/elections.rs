@@ -142,6 +142,26 @@ fn a_leader_that_hears_no_follower_lets_them_elect() {
     });
 }
 
+/// Each fault is too short to close the connections, which would also silence the leader. About every second one is long
+/// enough for a follower's timeout.
+#[test]
+fn a_leader_that_hears_no_follower_falls_silent() {
+    check(quiet, |mut script| async move {
+        let [leader, followers @ ..] = script.start().await;
+        for _ in 0..20 {
+            let faults = followers.map(|host| Held(host, leader));
+            let deaf = script.control.impose(faults);
+            let successor = timeout(ms(1_500), script.successor_of(leader));
+            if successor.await.is_ok() {
+                return;
+            }
+            drop(deaf);
+            sleep(ms(1_000)).await;
+        }
+        panic!("the followers never elected another leader");
+    });
+}
+
 #[test]
 fn after_the_exit_of_the_leader_only_one_follower_campaigns() {
     let scenario = |seed| Scenario {
