@@ -4,14 +4,17 @@ import io.grpc.ConnectivityState;
 import java.time.InstantSource;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 
 /**
  * The connections to a node for the long calls that its main connection has no room for. A proxy
  * may allow only 100 calls on a connection, and gRPC would queue a renewal behind them.
  *
- * <p>The monitor keeps a connection from being closed as idle while it takes a call. Sending and
- * closing happen outside it, because both run callbacks.
+ * <p>The lock keeps a connection from being closed as idle while it takes a call. Thousands of
+ * waiters may queue for it, so neither the timer nor a renewal ever does. Sending and closing
+ * happen outside it, because both run callbacks.
  */
 final class ExtraConnections {
   private static final long IDLE_MS = 10_000;
@@ -22,23 +25,25 @@ final class ExtraConnections {
   /** Oldest first, so that the newer ones become idle when there are fewer waiters. */
   private final List<Extra> open = new CopyOnWriteArrayList<>();
 
+  private final Lock lock = new ReentrantLock();
   private boolean closed;
 
   private final class Extra {
     private final Connection connection = opener.get();
     private final Deadline reconnect = Deadline.after(Node.RECONNECT_MS);
-    private Moment used = Moment.now(wallClock);
+    private volatile Moment used = Moment.now(wallClock);
 
     /** Whether it takes no new calls. */
-    private boolean isRetired;
+    private volatile boolean isRetired;
 
     /** One that cannot connect fails its calls for a while, so that they do not all try. */
     private void retireIfFailed() {
-      isRetired |=
-          connection.hasFailedProbe()
-              || connection.isSuspect()
-              || (connection.state() == ConnectivityState.TRANSIENT_FAILURE
-                  && reconnect.hasPassed());
+      if (connection.hasFailedProbe()
+          || connection.hasOldCredentials()
+          || connection.isSuspect()
+          || (connection.state() == ConnectivityState.TRANSIENT_FAILURE && reconnect.hasPassed())) {
+        isRetired = true;
+      }
     }
   }
 
@@ -48,10 +53,16 @@ final class ExtraConnections {
   }
 
   /** Returns a connection that has reserved room for the long call, or null once all are closed. */
-  synchronized Connection reserve(Attempt<?, ?> attempt) {
-    if (closed) {
-      return null;
+  Connection reserve(Attempt<?, ?> attempt) {
+    lock.lock();
+    try {
+      return closed ? null : reserveOrOpen(attempt);
+    } finally {
+      lock.unlock();
     }
+  }
+
+  private Connection reserveOrOpen(Attempt<?, ?> attempt) {
     for (Extra extra : open) {
       if (extra.connection.hasRoom()) {
         extra.retireIfFailed();
@@ -68,7 +79,7 @@ final class ExtraConnections {
   }
 
   /** Lets the calls in progress finish, and sends later ones on new connections. */
-  synchronized void retire() {
+  void retire() {
     open.forEach(extra -> extra.isRetired = true);
   }
 
@@ -79,24 +90,33 @@ final class ExtraConnections {
   void tick() {
     for (Extra extra : open) {
       extra.connection.tick();
-      if (removeIfUnused(extra)) {
+      if (extra.connection.hasLongCalls()) {
+        extra.used = Moment.now(wallClock);
+      } else if (removeIfUnused(extra)) {
         extra.connection.close();
       }
     }
   }
 
-  private synchronized boolean removeIfUnused(Extra extra) {
-    if (extra.connection.hasLongCalls()) {
-      extra.used = Moment.now(wallClock);
+  private boolean removeIfUnused(Extra extra) {
+    if (!lock.tryLock()) {
       return false;
     }
-    extra.retireIfFailed();
-    return (extra.isRetired || extra.used.elapsedMs() >= IDLE_MS) && open.remove(extra);
+    try {
+      extra.retireIfFailed();
+      boolean isDue = extra.isRetired || extra.used.elapsedMs() >= IDLE_MS;
+      return isDue && !extra.connection.hasLongCalls() && open.remove(extra);
+    } finally {
+      lock.unlock();
+    }
   }
 
   void close() {
-    synchronized (this) {
+    lock.lock();
+    try {
       closed = true;
+    } finally {
+      lock.unlock();
     }
     open.forEach(extra -> extra.connection.close());
   }
