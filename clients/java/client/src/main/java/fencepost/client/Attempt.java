@@ -230,7 +230,8 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     connection.received();
     connection.noteHeader(rpc.header().apply(message));
     if (rpc.needsLeader()) {
-      connection.progress.noteCompletion(this);
+      // A busy node may serve the calls of an extra connection first, and is alive meanwhile.
+      (connection.isBalanced() ? connection : connection.main()).progress.noteCompletion(this);
     } else if (message instanceof StatusResponse status) {
       connection.congestion.noteStatus(startNanos, status);
     }

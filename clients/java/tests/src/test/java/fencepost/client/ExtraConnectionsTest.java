@@ -197,4 +197,13 @@ class ExtraConnectionsTest {
     waiter.connection().noteHeader(cluster.header(1));
     assertTrue(waiter.connection().isBalanced());
   }
+
+  @Test
+  void grantsOnAnExtraConnectionShowThatTheNodeIsAlive() throws Exception {
+    Attempt<?, ?> waiter = addWaiters(MAIN + 1).get(0);
+    cluster.script = call -> null;
+    do {
+      sendWaiter(-1).await();
+    } while (!waiter.sawCompletions());
+  }
 }
