@@ -131,7 +131,7 @@ export class Connection {
     return main.isBalanced || (this.#nodeId !== undefined && (main.#nodeId ?? this.#nodeId) !== this.#nodeId);
   }
 
-  /** Long calls rarely complete, so only the main connection shows whether the node is alive. */
+  /** All connections to one node share it, because a busy node may serve only one of them for a while. */
   get progress(): Progress {
     return (this.main?.() ?? this).#progress;
   }
@@ -172,7 +172,7 @@ export class Connection {
       const onResponse = (response: unknown) => {
         const { header } = response as { header?: ResponseHeader };
         this.#noteHeader(header);
-        if (isCompletion(method, response)) this.#progress.note(started);
+        if (isCompletion(method, response)) (this.isBalanced ? this.#progress : this.progress).note(started);
         else if (isProbe) this.acceptance.noteStatus(started, response as StatusResponse);
         resolve(response as MessageShape<O>);
         finish();

@@ -76,6 +76,16 @@ test("a probe keeps waiting while the main connection completes calls", BOUNDED,
   await until(() => errors.length);
 });
 
+test("a probe keeps waiting while an extra connection completes calls", BOUNDED, async (t) => {
+  const { addWaiters, send, acquire, nodeStatus } = await crowded(t);
+  nodeStatus.usually = noResponse;
+  const { errors } = await addWaiters(1, 200);
+  acquire.usually = () => ({});
+  for (const end = performance.now() + 1200; performance.now() < end;)
+    await send(Issuer.method.acquire, {}, { timeoutMs: TTL_MS, probeMs: 200 });
+  assert.deepEqual(errors, []);
+});
+
 test("new credentials replace the extra connections too, and their waiters stay", BOUNDED, async (t) => {
   const { sockets, addWaiters, endpoint, node } = await crowded(t);
   const old = await addWaiters(1);
