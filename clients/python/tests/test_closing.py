@@ -3,6 +3,7 @@
 import asyncio
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import suppress
@@ -156,6 +157,21 @@ def test_block_that_closes_keeps_its_lock_until_its_end(
         assert not is_held(observer, "acquired")
     signal.signal(signal.SIGUSR1, before)
     assert not is_held(observer)
+
+
+def test_block_that_closes_is_released_after_slow_releases(cluster: FakeCluster) -> None:
+    def release_in_turn(_: object) -> None:
+        with turn:
+            time.sleep(0.1)
+
+    turn = threading.Lock()
+    client = Client(cluster.endpoints, timeout=2)
+    for n in range(30):
+        client.hold(f"acquired/{n}", ttl=600, timeout=PATIENCE).acquire()
+    cluster.script("Release", *[release_in_turn] * 30)
+    with suppress(LeaseLostError), client.hold("r", ttl=600, timeout=PATIENCE):
+        client.close()
+    assert "r" in cluster.resources("Release")
 
 
 @pytest.mark.parametrize("way", ["task", "thread"])

@@ -301,10 +301,7 @@ class _Worker:
     async def _serve(self) -> None:
         await self.closing.await_done()
         if running := await self._close_operations():
-            await asyncio.wait(running.values(), timeout=self._timeout)
-            for operation in running:
-                operation.abandon(self.services)
-            await asyncio.wait(running.values())
+            await self._wait_for_work(running)
         await self.services.cleanup.drain(self.closing.get())
         self.services.cleanup.give_up_all(CLOSED)
         others = asyncio.all_tasks() - {asyncio.current_task()}
@@ -312,6 +309,22 @@ class _Worker:
             task.cancel()
         await asyncio.gather(*others, return_exceptions=True)
         await self.services.calls.close()
+
+    async def _wait_for_work(self, running: dict[Operation[Any], asyncio.Task[None]]) -> None:
+        """Abandons the work that does not end within the timeout."""
+        await asyncio.wait(running.values(), timeout=self._timeout)
+        closers = running.keys() & set().union(*self._closers.values())
+        for operation in running.keys() - closers:
+            operation.abandon(self.services)
+        # Work that has called `close` cannot end while the other releases complete.
+        while waiting := [running[each] for each in closers if not running[each].done()]:
+            rest = self.services.cleanup.answered_at + self._timeout - _clock.monotonic()
+            if rest <= 0:
+                break
+            await asyncio.wait(waiting, timeout=rest)
+        for operation in closers:
+            operation.abandon(self.services)
+        await asyncio.wait(running.values())
 
     async def _close_operations(self) -> dict[Operation[Any], asyncio.Task[None]]:
         """Returns the operations whose work still runs, when the others have begun to clean up."""
