@@ -88,7 +88,7 @@ class Worker:
         """Waits for a lock, and runs `work` under it. It repeats this until it is cancelled."""
         while True:
             try:
-                async with self.client.elect(resource, ttl=self.ttl) as lease:
+                async with self.client.hold(resource, ttl=self.ttl, wait=3600) as lease:
                     await work(lease)
             except fencepost.FencepostError as error:
                 if not error.is_temporary:
@@ -101,6 +101,8 @@ class Worker:
         known: list[str] = []
         try:
             while True:
+                # The first pause lets workers that start together see each other. Otherwise each would ask for most partitions.
+                await asyncio.sleep(PAUSE_SECONDS)
                 membership.check()
                 try:
                     members = [grant.resource async for grant in self.client.alist(f"{self.pool}/members/")]
@@ -112,7 +114,6 @@ class Worker:
                     if members != known:
                         known = members
                         self._rebalance(share, membership.resource, members)
-                await asyncio.sleep(PAUSE_SECONDS)
         except fencepost.LeaseLostError as loss:
             logger.warning("the membership has ended: %s", loss)
         finally:

@@ -73,7 +73,7 @@ func (w *worker) keep(ctx context.Context, resource string, work func(context.Co
 	go func() {
 		defer w.holds.Done()
 		for ; ctx.Err() == nil; sleep(ctx, pause) {
-			err := w.Client.Lead(ctx, resource, work, fencepost.WithTTL(w.TTL))
+			err := w.Client.Hold(ctx, resource, work, fencepost.WithTTL(w.TTL), fencepost.WithWait(time.Hour))
 			if err != nil && ctx.Err() == nil && !fencepost.IsTemporary(err) {
 				w.stop(err)
 			}
@@ -85,7 +85,8 @@ func (w *worker) keep(ctx context.Context, resource string, work func(context.Co
 func (w *worker) followMembers(ctx context.Context, _ *fencepost.Lease) error {
 	var known []string
 	giveUp := map[int]context.CancelFunc{}
-	for ; ctx.Err() == nil; sleep(ctx, pause) {
+	// The first pause lets workers that start together see each other. Otherwise each would ask for most partitions.
+	for sleep(ctx, pause); ctx.Err() == nil; sleep(ctx, pause) {
 		members, err := w.listMembers(ctx)
 		switch {
 		case fencepost.IsTemporary(err):
