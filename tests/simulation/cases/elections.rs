@@ -143,7 +143,7 @@ fn a_leader_that_hears_no_follower_lets_them_elect() {
 }
 
 /// Each fault is too short to close the connections, which would also silence the leader. About every second one is long
-/// enough for a follower's timeout.
+/// enough for a follower's timeout. Reads keep arriving, and must cause no heartbeats either.
 #[test]
 fn a_leader_that_hears_no_follower_falls_silent() {
     check(quiet, |mut script| async move {
@@ -151,8 +151,16 @@ fn a_leader_that_hears_no_follower_falls_silent() {
         for _ in 0..20 {
             let faults = followers.map(|host| Held(host, leader));
             let deaf = script.control.impose(faults);
-            let successor = timeout(ms(1_500), script.successor_of(leader));
-            if successor.await.is_ok() {
+            let node = script.node(leader);
+            let reads = tokio::spawn(async move {
+                loop {
+                    drop(timeout(ms(200), node.inspect("any")).await);
+                    sleep(ms(20)).await;
+                }
+            });
+            let successor = timeout(ms(1_500), script.successor_of(leader)).await;
+            reads.abort();
+            if successor.is_ok() {
                 return;
             }
             drop(deaf);

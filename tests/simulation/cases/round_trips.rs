@@ -135,3 +135,34 @@ fn with_a_cluster_id_the_first_call_waits_for_no_node_that_is_off() {
         }
     });
 }
+
+/// Packets of one connection keep their order, so in this network more of them also mean longer delays.
+#[test]
+#[ignore = "slow without optimization; `.ci/run simulation` runs it"]
+fn a_read_waits_for_no_earlier_round_of_heartbeats() {
+    check(instant, |mut script| async move {
+        let [leader, followers @ ..] = script.start().await;
+        let node = script.node(leader);
+        let delays = followers.map(|host| Delayed(host, ROUND_TRIP));
+        let _far = script.control.impose(delays);
+        // The leader measures the new distance.
+        sleep(ms(6_000)).await;
+        let mean_of_caller = async |number: u32| {
+            const READS: u32 = 10;
+            let mut took = Duration::ZERO;
+            for turn in 0..READS {
+                sleep(ROUND_TRIP + ms(u64::from((number * 37 + turn * 53) % 80))).await;
+                let start = Instant::now();
+                node.inspect("any").await.unwrap();
+                took += start.elapsed();
+            }
+            took / READS
+        };
+        for callers in [8, 64] {
+            let means = join_all((0..callers).map(mean_of_caller)).await;
+            let mean = means.iter().sum::<Duration>() / callers;
+            let round_trips = mean.div_duration_f64(ROUND_TRIP);
+            assert!(round_trips < 1.5, "{callers} callers: {round_trips}");
+        }
+    });
+}

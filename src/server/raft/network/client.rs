@@ -92,7 +92,7 @@ impl PeerNetwork {
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = SnapshotContent;
 
-    /// Appends without a stream. openraft uses this for heartbeats and to confirm a read.
+    /// Appends without a stream. Only heartbeats use this.
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,

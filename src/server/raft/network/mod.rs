@@ -13,6 +13,8 @@
 //!    (`append`). A snapshot is a stream of chunks (`snapshot`).
 //! 4. The reply is validated before openraft sees it, and recorded in `liveness`. The receiver may also send a `refusal`.
 //!
+//! `read_heartbeats` sends further heartbeats in the same way, whose replies openraft never sees.
+//!
 //! Three calls are not part of Raft. `hello` asks any node who it is, even one without a cluster. `forward` passes a
 //! client's call to the leader, and `open_calls` reports to it which callers still wait. `leader_probe` tests that they arrive,
 //! and `links` tests the calls between all voters.
@@ -33,6 +35,7 @@ mod leader_probe;
 mod links;
 pub(super) mod open_calls;
 mod peer_network;
+mod read_heartbeats;
 mod refusal;
 mod snapshot;
 
@@ -64,6 +67,7 @@ pub(super) use hello::{
 };
 pub(super) use leader_probe::LeaderProbe;
 pub(super) use links::{Connectivity, Links};
+pub(super) use read_heartbeats::ReadHeartbeats;
 pub(super) use refusal::Refusal;
 pub(super) use snapshot::{IncomingSnapshot, receive_head};
 

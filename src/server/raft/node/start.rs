@@ -133,7 +133,8 @@ impl StartedRaft {
         let stop = tasks.stop_token();
         let port = PeerPort::new(raft(), disk(), liveness(), validator, handlers, stop);
         let port = Arc::new(port);
-        let (reads, confirm_reads) = ReadBarrier::new(raft(), local(), liveness(), leader.clone());
+        let (reads, confirm_reads) =
+            ReadBarrier::new(raft(), local(), liveness(), network(), leader.clone());
         let gate = self.floor_gate.clone();
         let (proposer, pass_proposals) =
             Proposer::new(raft(), local(), disk(), leader.clone(), view(), gate);
