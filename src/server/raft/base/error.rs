@@ -36,7 +36,8 @@ pub enum ProposeError {
     },
     /// Some members may be unable to apply the command. Nothing was done.
     #[error(
-        "the cluster is not finalized, so this call had no effect: upgrade all nodes, and run `fencepost cluster finalize`"
+        "the cluster is not finalized, so this call had no effect: upgrade all nodes and run \
+         `fencepost cluster finalize`, or revoke with --now if the holder is dead"
     )]
     NotFinalized,
     /// The encoded command is too long for a log entry. Nothing was done.
