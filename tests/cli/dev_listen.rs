@@ -39,7 +39,11 @@ async fn one_mapped_port_serves_all_callers_and_the_others_stay_closed() {
     })
     .await;
     assert_says(&status, 0, "3 voting nodes");
-    client.transfer_leader(Some(2)).await.unwrap();
+    // It can also make node 2 miss the leader's check.
+    eventually("node 2 leads", TIMEOUT, async || {
+        client.transfer_leader(Some(2)).await.ok()
+    })
+    .await;
     let _lock = client.hold(&"jobs".parse().unwrap()).await.unwrap();
     assert_eq!(client.leader(), None, "no hint leads away from the port");
 
