@@ -99,10 +99,9 @@ class Worker:
         """Adjusts the worker's share to the members. All its partitions end with the membership."""
         share: dict[int, asyncio.Task[None]] = {}
         known: list[str] = []
+        size = 0  # of the last list
         try:
             while True:
-                # The first pause lets workers that start together see each other. Otherwise each would ask for most partitions.
-                await asyncio.sleep(PAUSE_SECONDS)
                 membership.check()
                 try:
                     members = [grant.resource async for grant in self.client.alist(f"{self.pool}/members/")]
@@ -111,9 +110,12 @@ class Worker:
                         raise
                     logger.warning("cannot list the members, so the share stays: %s", error)
                 else:
-                    if members != known:
+                    # Workers often start together. Each would ask for far too many partitions before it has seen the others.
+                    is_growing, size = len(members) > size, len(members)
+                    if not is_growing and members != known:
                         known = members
                         self._rebalance(share, membership.resource, members)
+                await asyncio.sleep(PAUSE_SECONDS)
         except fencepost.LeaseLostError as loss:
             logger.warning("the membership has ended: %s", loss)
         finally:

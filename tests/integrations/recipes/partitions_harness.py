@@ -164,7 +164,8 @@ class Pool(ExitStack):
             "FENCEPOST_ENDPOINTS": ",".join(self.cluster.endpoints),
             "FENCEPOST_HOLDER": name,
         }
-        worker = self.members[name] = Replica(name, command + options, environment)
+        # On one machine, 100 workers would otherwise leave each node less CPU time than it needs.
+        worker = self.members[name] = Replica(name, ["nice", *command, *options], environment)
         self._workers.append(worker)
         self.callback(worker.kill)
         return worker

@@ -84,18 +84,23 @@ func (w *worker) keep(ctx context.Context, resource string, work func(context.Co
 // followMembers adjusts the worker's share to the members. All its partitions end with the membership.
 func (w *worker) followMembers(ctx context.Context, _ *fencepost.Lease) error {
 	var known []string
+	var size int // of the last list
 	giveUp := map[int]context.CancelFunc{}
-	// The first pause lets workers that start together see each other. Otherwise each would ask for most partitions.
-	for sleep(ctx, pause); ctx.Err() == nil; sleep(ctx, pause) {
+	for ; ctx.Err() == nil; sleep(ctx, pause) {
 		members, err := w.listMembers(ctx)
 		switch {
 		case fencepost.IsTemporary(err):
 			slog.Warn("cannot list the members, so the share stays", "error", err)
 		case err != nil:
 			return err
-		case !slices.Equal(members, known):
-			known = members
-			w.rebalance(ctx, members, giveUp)
+		case len(members) > size:
+			// Workers often start together. Each would ask for far too many partitions before it has seen the others.
+			size = len(members)
+		default:
+			if size = len(members); !slices.Equal(members, known) {
+				known = members
+				w.rebalance(ctx, members, giveUp)
+			}
 		}
 	}
 	if loss := context.Cause(ctx); errors.Is(loss, fencepost.ErrLost) {
