@@ -5,6 +5,7 @@ readonly rust_conformance_tests=languages::rust::
 # Only `conformance_full` runs these.
 readonly slow_conformance_tests=(
     languages::wrong:: ::unused_members ::member_with_a_wrong_certificate ::thousands_of_waiters ::closing_with_many_locks
+    ::hand_over_across_zones
 )
 
 # Checks the generated code, the lints and the unit tests of the Go client.

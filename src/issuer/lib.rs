@@ -64,7 +64,8 @@ pub use lease_clock::LeaseClock;
 pub use level::Level;
 pub use log_id::{InvariantViolation, LogId};
 pub use machine::{
-    AdmitCheck, AppliedEntry, Bounds, InstanceId, Machine, NodeId, Page, RequestStatus, StateDigest,
+    AdmitCheck, AppliedEntry, Bounds, Forecast, InstanceId, Machine, NodeId, Page, RequestStatus,
+    StateDigest,
 };
 pub use outcome::{
     AcquireOutcome, AdmitOutcome, CurrentHolder, LimitScope, Outcome, PromoteOutcome,

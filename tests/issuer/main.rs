@@ -15,6 +15,7 @@ mod command_generator;
 mod deadlines;
 mod edited_snapshots;
 mod fixture;
+mod forecast;
 mod golden;
 mod late_copies;
 mod lease_clock;

@@ -26,6 +26,7 @@ pub(crate) fn wait_for(resource: &str, holder: &str) -> v1::AcquireRequest {
         attempt: 1,
         asked_at: None,
         wait_ms: LONG_MS,
+        accepts_uncommitted: false,
     }
 }
 

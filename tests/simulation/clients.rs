@@ -12,7 +12,7 @@ use fencepost_testing::{
     workload::{
         caller::Caller,
         client::{self, RunState},
-        expiry_races, guards,
+        early_grants, expiry_races, guards,
         inspector::Inspector,
         library_client::LibraryClient,
         library_tickets, long_waiters, minimum_holds, queueing, readers,
@@ -105,6 +105,11 @@ impl Clients {
         if self.rng.percent(20) {
             let (rng, recorder) = (Rng::new(self.rng.next()), self.recorder.clone());
             tasks.spawn(ttl_changes::run(self.library(), 502, recorder, rng, state));
+        }
+        if self.rng.fork(4).percent(35) {
+            let (rng, call_time) = (self.rng.fork(5), self.control.scenario.call_time());
+            let (callers, state) = (self.callers(506), self.state.clone());
+            tasks.spawn(early_grants::run(callers, rng, call_time, state));
         }
         if self.rng.fork(2).percent(30) {
             let holder = self.holder(LIBRARY_TICKETS);

@@ -101,6 +101,7 @@ impl TestClient {
             attempt: 0,
             asked_at: self.last_seen.clone(),
             wait_ms: u64::try_from(wait.as_millis()).unwrap(),
+            accepts_uncommitted: false,
         };
         LockRequest {
             message,

@@ -580,9 +580,12 @@ type AcquireRequest struct {
 	// How long to wait in the queue if the resource is not free, in milliseconds: up to 86,400,000 (24 h). 0
 	// does not wait. The wait starts when the first copy of the request is applied, and ends with `left` and
 	// WAITED_OUT. Send a later deadline, or none.
-	WaitMs        uint64 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WaitMs uint64 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// The caller follows the rules of `Granted.uncommitted`. A hand-over then takes one round trip between the
+	// nodes instead of two.
+	AcceptsUncommitted bool `protobuf:"varint,8,opt,name=accepts_uncommitted,json=acceptsUncommitted,proto3" json:"accepts_uncommitted,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *AcquireRequest) Reset() {
@@ -662,6 +665,13 @@ func (x *AcquireRequest) GetWaitMs() uint64 {
 		return x.WaitMs
 	}
 	return 0
+}
+
+func (x *AcquireRequest) GetAcceptsUncommitted() bool {
+	if x != nil {
+		return x.AcceptsUncommitted
+	}
+	return false
 }
 
 type AcquireResponse struct {
@@ -763,7 +773,7 @@ type isAcquireResponse_Outcome interface {
 }
 
 type AcquireResponse_Granted struct {
-	// The caller holds the resource.
+	// The caller holds the resource, unless the grant is `uncommitted`.
 	Granted *Granted `protobuf:"bytes,2,opt,name=granted,proto3,oneof"`
 }
 
@@ -1145,8 +1155,13 @@ type Granted struct {
 	Replayed bool `protobuf:"varint,4,opt,name=replayed,proto3" json:"replayed,omitempty"`
 	// Milliseconds since 1970 on the leader's wall clock. For display only.
 	GrantedAtUnixMs uint64 `protobuf:"varint,5,opt,name=granted_at_unix_ms,json=grantedAtUnixMs,proto3" json:"granted_at_unix_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// An early grant, only for a request with `accepts_uncommitted`: the entry that makes it may still be lost. It is
+	// no lock, and does not end the request. Use its token for nothing but a Renew with `ttl_ms` = 0, and give that
+	// 500 ms. After `renewed`, the caller holds the resource. After any other outcome, a failure or the timeout, repeat
+	// the request with a higher attempt. To cancel, call Withdraw. `after_wait` and `replayed` are also set.
+	Uncommitted   bool `protobuf:"varint,6,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Granted) Reset() {
@@ -1212,6 +1227,13 @@ func (x *Granted) GetGrantedAtUnixMs() uint64 {
 		return x.GrantedAtUnixMs
 	}
 	return 0
+}
+
+func (x *Granted) GetUncommitted() bool {
+	if x != nil {
+		return x.Uncommitted
+	}
+	return false
 }
 
 // The refusal is final for this request id. To retry, use a new one.
@@ -3406,7 +3428,7 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\aAskedAt\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rapplied_index\x18\x02 \x01(\x04R\fappliedIndex\"\xdf\x01\n" +
+	"\rapplied_index\x18\x02 \x01(\x04R\fappliedIndex\"\x90\x02\n" +
 	"\x0eAcquireRequest\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12\x15\n" +
@@ -3415,7 +3437,8 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"request_id\x18\x04 \x01(\fR\trequestId\x12\x18\n" +
 	"\aattempt\x18\x05 \x01(\rR\aattempt\x120\n" +
 	"\basked_at\x18\x06 \x01(\v2\x15.fencepost.v1.AskedAtR\aaskedAt\x12\x17\n" +
-	"\await_ms\x18\a \x01(\x04R\x06waitMs\"\x8c\x02\n" +
+	"\await_ms\x18\a \x01(\x04R\x06waitMs\x12/\n" +
+	"\x13accepts_uncommitted\x18\b \x01(\bR\x12acceptsUncommitted\"\x8c\x02\n" +
 	"\x0fAcquireResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.fencepost.v1.ResponseHeaderR\x06header\x121\n" +
 	"\agranted\x18\x02 \x01(\v2\x15.fencepost.v1.GrantedH\x00R\agranted\x12(\n" +
@@ -3441,14 +3464,15 @@ const file_fencepost_v1_issuer_proto_rawDesc = "" +
 	"\arefused\x18\x06 \x01(\v2\x15.fencepost.v1.RefusedH\x00R\arefusedB\t\n" +
 	"\aoutcome\"\a\n" +
 	"\x05Stale\"\t\n" +
-	"\aRefused\"\xb7\x01\n" +
+	"\aRefused\"\xd9\x01\n" +
 	"\aGranted\x12)\n" +
 	"\x05token\x18\x01 \x01(\v2\x13.fencepost.v1.TokenR\x05token\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\x04R\aleaseMs\x12\x1d\n" +
 	"\n" +
 	"after_wait\x18\x03 \x01(\bR\tafterWait\x12\x1a\n" +
 	"\breplayed\x18\x04 \x01(\bR\breplayed\x12+\n" +
-	"\x12granted_at_unix_ms\x18\x05 \x01(\x04R\x0fgrantedAtUnixMs\"\x9e\x01\n" +
+	"\x12granted_at_unix_ms\x18\x05 \x01(\x04R\x0fgrantedAtUnixMs\x12 \n" +
+	"\vuncommitted\x18\x06 \x01(\bR\vuncommitted\"\x9e\x01\n" +
 	"\x04Held\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12)\n" +
 	"\x05token\x18\x02 \x01(\v2\x13.fencepost.v1.TokenR\x05token\x12!\n" +

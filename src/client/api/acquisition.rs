@@ -11,12 +11,15 @@ use super::Client;
 use super::convert::{self, DecodeError};
 use super::withdraw::WithdrawOnDrop;
 use crate::base::error::{Error, ErrorKind};
-use crate::base::outcome::{AcquireOutcome, AcquiredGrant};
+use crate::base::outcome::{AcquireOutcome, AcquiredGrant, RenewOutcome, Renewal};
 use crate::base::request::AcquireRequest;
 use crate::call::attempts::Attempts;
 use crate::call::retry::Answer;
 use crate::routing::known_cluster::KnownCluster;
-use crate::transport::method::{Acquire, Inspect};
+use crate::transport::method::{Acquire, Inspect, Renew};
+
+/// No node reports a waiter while it claims an early grant. So it soon repeats its request, which keeps its position.
+const EARLY_CLAIM_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Client {
     /// Acquires `resource` for `holder`, without waiting if another holder has it.
@@ -130,13 +133,52 @@ impl Client {
                 })
                 .await;
             match answer {
-                Ok(answer) => return self.decode_outcome(request, answer, attempts),
+                Ok(answer) => match answer.response.outcome {
+                    Some(acquire_response::Outcome::Granted(early)) if early.uncommitted => {
+                        // The request may still be in the queue, so a dropped future must withdraw it.
+                        attempts.outcome_unknown = true;
+                        let claim = Box::pin(self.claim_early(request, early, attempts));
+                        if let Some(grant) = claim.await? {
+                            return Ok(AcquireOutcome::Granted(grant));
+                        }
+                        attempts.round.forget_tried();
+                    }
+                    _ => return self.decode_outcome(request, answer, attempts),
+                },
                 Err(error) if *error.kind() == ErrorKind::TooOld => {
                     self.restart_with_new_id(request, attempts).await?
                 }
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Claims a grant that is not committed yet. Returns `None` if only a repeated request can show what has become of it.
+    async fn claim_early(
+        &self,
+        request: &AcquireRequest,
+        early: v1::Granted,
+        attempts: &Attempts,
+    ) -> Result<Option<AcquiredGrant>, Error> {
+        let bad_answer = |error: DecodeError| self.bad_answer(attempts, error);
+        let token = fencepost_proto::convert::token(early.token);
+        let claim = [Renewal {
+            resource: request.resource.clone(),
+            holder: request.holder.clone(),
+            token: token.map_err(|error| bad_answer(error.into()))?.value(),
+            ttl: None,
+        }];
+        let claiming = self.state.attempts_for::<Renew>(EARLY_CLAIM_TIMEOUT);
+        let outcomes = self.renew_with(claiming, &claim).await;
+        let Ok(&[RenewOutcome::Renewed { lease, safe_until }]) = outcomes.as_deref() else {
+            return Ok(None);
+        };
+        Ok(Some(AcquiredGrant {
+            lease,
+            replayed: false,
+            safe_until: Some(safe_until),
+            ..self.decode_grant(request, early).map_err(bad_answer)?
+        }))
     }
 
     /// Continues under a new request id, because the cluster may have forgotten the old one. It is not known

@@ -35,6 +35,8 @@ pub struct AcquireRequest {
     is_uncounted: bool,
     /// An earlier attempt may have taken effect.
     pub(crate) outcome_unknown: bool,
+    /// The client claims a grant that is not committed yet, and returns it only after that. Only holds set this.
+    pub(crate) accepts_uncommitted: bool,
 }
 
 impl AcquireRequest {
@@ -55,6 +57,7 @@ impl AcquireRequest {
             resumed: false,
             is_uncounted: false,
             outcome_unknown: false,
+            accepts_uncommitted: false,
         }
     }
 
@@ -82,6 +85,7 @@ impl AcquireRequest {
             resumed: key.attempts > 0,
             is_uncounted: key.attempts == 0,
             outcome_unknown: key.attempts > 0,
+            accepts_uncommitted: false,
             key,
             first_sent: None,
         }
@@ -124,6 +128,7 @@ impl AcquireRequest {
             // Rounded up, so that the wait is never shorter than requested.
             wait_ms: u64::try_from(self.sent_wait.as_nanos().div_ceil(1_000_000))
                 .unwrap_or(u64::MAX),
+            accepts_uncommitted: self.accepts_uncommitted,
         }
     }
 

@@ -352,6 +352,7 @@ impl Hold {
         let (client, resource) = (&self.client, self.resource.clone());
         let request = client.acquire_request(resource.clone(), holder.clone(), self.lease());
         let mut request = request.wait(wait);
+        request.accepts_uncommitted = !wait.is_zero();
         match client.acquire_with(&mut request).await {
             // There is no await between the response and the handle, so a dropped future leaves no lease that
             // would be renewed.

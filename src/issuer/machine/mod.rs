@@ -4,6 +4,7 @@ mod acquire;
 mod admit;
 mod end;
 mod floor;
+mod forecast;
 mod members;
 mod queue;
 mod read;
@@ -31,6 +32,7 @@ use crate::revocations::Revocations;
 use crate::{Command, Event, InvariantViolation, Level, LogId, Outcome, codec};
 
 pub use admit::AdmitCheck;
+pub use forecast::Forecast;
 pub use members::{InstanceId, NodeId};
 pub use read::{Page, RequestStatus, StateDigest};
 

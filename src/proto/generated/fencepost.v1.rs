@@ -95,6 +95,10 @@ pub struct AcquireRequest {
     /// WAITED_OUT. Send a later deadline, or none.
     #[prost(uint64, tag = "7")]
     pub wait_ms: u64,
+    /// The caller follows the rules of `Granted.uncommitted`. A hand-over then takes one round trip between the
+    /// nodes instead of two.
+    #[prost(bool, tag = "8")]
+    pub accepts_uncommitted: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcquireResponse {
@@ -107,7 +111,7 @@ pub struct AcquireResponse {
 pub mod acquire_response {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
-        /// The caller holds the resource.
+        /// The caller holds the resource, unless the grant is `uncommitted`.
         #[prost(message, tag = "2")]
         Granted(super::Granted),
         /// Another holder has the resource. Nothing has changed.
@@ -196,6 +200,12 @@ pub struct Granted {
     /// Milliseconds since 1970 on the leader's wall clock. For display only.
     #[prost(uint64, tag = "5")]
     pub granted_at_unix_ms: u64,
+    /// An early grant, only for a request with `accepts_uncommitted`: the entry that makes it may still be lost. It is
+    /// no lock, and does not end the request. Use its token for nothing but a Renew with `ttl_ms` = 0, and give that
+    /// 500 ms. After `renewed`, the caller holds the resource. After any other outcome, a failure or the timeout, repeat
+    /// the request with a higher attempt. To cancel, call Withdraw. `after_wait` and `replayed` are also set.
+    #[prost(bool, tag = "6")]
+    pub uncommitted: bool,
 }
 /// The refusal is final for this request id. To retry, use a new one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

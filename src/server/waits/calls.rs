@@ -1,7 +1,7 @@
 //! The calls that wait at this node, by request.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
@@ -36,6 +36,15 @@ pub enum WaitOutcome {
         lease: Ttl,
         /// Whether the grant came from the queue.
         after_wait: bool,
+    },
+    /// An entry that is not committed yet grants the resource. The request may still be in the queue.
+    Uncommitted {
+        /// The token of the grant.
+        token: Token,
+        /// The initial lease of the grant.
+        lease: Ttl,
+        /// The leader's wall clock in the entry.
+        granted_at_ms: u64,
     },
     /// The grant was made and has already ended. Only a snapshot shows this.
     Ended {
@@ -102,6 +111,8 @@ struct CallTable {
     /// caller has the full time to retry.
     disconnected: Vec<OpenCall>,
     recalls: Recalls,
+    /// The requests that have an [`EarlyAnswer`].
+    answered_early: HashSet<RequestKey>,
 }
 
 #[derive(Debug)]
@@ -109,8 +120,29 @@ struct WaitingCall {
     number: u64,
     attempt: u32,
     registered_at: Instant,
+    /// From when the call accepts [`WaitOutcome::Uncommitted`].
+    early_grant_from: Option<Instant>,
     /// A recall drops it unused.
     outcome: oneshot::Sender<WaitOutcome>,
+}
+
+impl WaitingCall {
+    fn accepts_early_grant(&self, now: Instant) -> bool {
+        self.early_grant_from.is_some_and(|from| from <= now)
+    }
+}
+
+/// While it lives, the waiter that got an early grant does not count as one that waits at another node.
+#[derive(Debug)]
+pub(crate) struct EarlyAnswer {
+    calls: WaitingCalls,
+    request: RequestKey,
+}
+
+impl Drop for EarlyAnswer {
+    fn drop(&mut self) {
+        self.calls.lock().answered_early.remove(&self.request);
+    }
 }
 
 /// A waiting call. Dropping it removes the call from the reports to the leader, but does not remove it
@@ -124,6 +156,7 @@ pub struct WaitHandle {
     outcome: oneshot::Receiver<WaitOutcome>,
     received: Option<WaitOutcome>,
     recallable: Option<Recallable>,
+    early_grant_from: Option<Instant>,
 }
 
 impl WaitHandle {
@@ -142,16 +175,29 @@ impl WaitHandle {
         self.recallable = Some(call);
     }
 
+    /// Lets this call end with [`WaitOutcome::Uncommitted`], once it is in the queue and the time `from` has come.
+    pub(crate) fn allow_early_grant(&mut self, from: Instant) {
+        self.early_grant_from = Some(from);
+    }
+
     /// Like [`Self::outcome`], once the leader has queued the request. Returns `None` if the call is recalled.
     pub(crate) async fn wait_in_queue(mut self, now: Instant) -> Option<WaitOutcome> {
         if self.received.is_some() {
             return self.received;
         }
+        self.enter_queue(now);
+        (&mut self.outcome).await.ok()
+    }
+
+    fn enter_queue(&self, now: Instant) {
+        let mut table = self.calls.lock();
         if let Some(call) = &self.recallable {
-            let mut table = self.calls.lock();
             table.recalls.add(call, self.request, self.number, now);
         }
-        (&mut self.outcome).await.ok()
+        let mut calls = table.by_key.get_mut(&self.request).into_iter().flatten();
+        if let Some(call) = calls.find(|call| call.number == self.number) {
+            call.early_grant_from = self.early_grant_from;
+        }
     }
 }
 
@@ -199,6 +245,7 @@ impl WaitingCalls {
             number,
             attempt,
             registered_at: now,
+            early_grant_from: None,
             outcome: sender,
         });
         Ok(WaitHandle {
@@ -209,6 +256,7 @@ impl WaitingCalls {
             outcome,
             received: None,
             recallable: None,
+            early_grant_from: None,
         })
     }
 
@@ -225,6 +273,27 @@ impl WaitingCalls {
         table.end(|_| Some(WaitOutcome::Stopping));
     }
 
+    /// Whether [`Self::answer_early`] would answer the request.
+    pub(crate) fn accepts_early_grant(&self, request: &RequestKey, now: Instant) -> bool {
+        self.lock().accepts_early_grant(request, now)
+    }
+
+    /// Ends the calls of a request with a grant that is not committed yet, if they all accept that.
+    pub(crate) fn answer_early(
+        &self,
+        request: RequestKey,
+        outcome: WaitOutcome,
+        now: Instant,
+    ) -> Option<EarlyAnswer> {
+        let mut table = self.lock();
+        table.accepts_early_grant(&request, now).then(|| {
+            table.complete(&request, outcome);
+            table.answered_early.insert(request);
+            let calls = self.clone();
+            EarlyAnswer { calls, request }
+        })
+    }
+
     /// Returns the index of the last grant to a waiter that has no call here.
     pub(super) fn complete(
         &self,
@@ -238,6 +307,7 @@ impl WaitingCalls {
                 ..
             } = outcome
                 && !table.by_key.contains_key(&request)
+                && !table.answered_early.contains(&request)
             {
                 remote_grant = Some(at.index);
             }
@@ -329,6 +399,11 @@ impl WaitingCalls {
 }
 
 impl CallTable {
+    fn accepts_early_grant(&self, request: &RequestKey, now: Instant) -> bool {
+        let calls = self.by_key.get(request);
+        calls.is_some_and(|calls| calls.iter().all(|call| call.accepts_early_grant(now)))
+    }
+
     /// Removes a call without an outcome. Returns `None` if it has ended already.
     fn take(&mut self, request: RequestKey, number: u64) -> Option<OpenCall> {
         let calls = self.by_key.get_mut(&request)?;

@@ -44,6 +44,7 @@ use crate::{
 };
 use counters::QueueCounters;
 
+pub(crate) use calls::EarlyAnswer;
 pub(crate) use inherited::InheritedWaiters;
 pub(crate) use liveness::WaiterLiveness;
 pub(crate) use recalls::Recallable;

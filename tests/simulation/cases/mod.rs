@@ -1,5 +1,6 @@
 //! Scripted cases, mostly on three nodes with the default settings. Simulated time makes them quick, and their bounds exact.
 
+mod early_grants;
 mod elections;
 mod floors;
 mod forming;

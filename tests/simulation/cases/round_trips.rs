@@ -50,16 +50,16 @@ async fn hand_over(client: &Client, lock: u32, ttl: Ttl) -> f64 {
 
 #[test]
 #[ignore = "slow without optimization; `.ci/run simulation` runs it"]
-fn eight_hot_locks_pass_on_in_one_commit_or_with_a_claim_in_two() {
+fn eight_hot_locks_pass_on_in_one_commit_even_with_a_claim() {
     check(instant, |mut script| async move {
         let [_, followers @ ..] = script.start().await;
         let client = script.clients.library();
         let delays = followers.map(|host| Delayed(host, ROUND_TRIP));
         let _far = script.control.impose(delays);
-        for (ttl_ms, commits) in [(2_000, 1.0), (2_001, 2.0), (30_000, 2.0)] {
+        for ttl_ms in [2_000, 2_001, 30_000] {
             let ttl = Ttl::from_ms(ttl_ms).unwrap();
             for took in join_all((0..8).map(|lock| hand_over(&client, lock, ttl))).await {
-                assert!((took - commits).abs() < 0.2, "{ttl}: {took}");
+                assert!((took - 1.0).abs() < 0.2, "{ttl}: {took}");
             }
         }
     });

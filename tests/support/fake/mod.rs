@@ -36,6 +36,8 @@ pub enum Action {
     HeldByOther,
     /// Grants the resource after a wait in the queue.
     GrantFromQueue,
+    /// Like [`Self::GrantFromQueue`], but the grant is not committed yet, and has this token.
+    GrantEarly(u64),
     /// Removes the request from the queue without a grant.
     LeaveQueue(LeftHow),
     /// Keeps the request in the queue until it is withdrawn.
@@ -407,6 +409,14 @@ impl Issuer for NodeService {
             }),
             Action::LeaveQueue(how) => Outcome::Left(Left { how: how.into() }),
             Action::Ended(how) => Outcome::Ended(ended(7, how)),
+            Action::GrantEarly(value) => Outcome::Granted(Granted {
+                token: token(value),
+                lease_ms: request.get_ref().ttl_ms.min(2_000),
+                after_wait: true,
+                replayed: true,
+                granted_at_unix_ms: 0,
+                uncommitted: true,
+            }),
             action => Outcome::Granted(Granted {
                 token: token(header.applied_index),
                 lease_ms: match action {
@@ -415,7 +425,7 @@ impl Issuer for NodeService {
                 },
                 after_wait: matches!(action, Action::GrantFromQueue),
                 replayed: matches!(action, Action::Replay),
-                granted_at_unix_ms: 0,
+                ..Granted::default()
             }),
         };
         Ok(Response::new(AcquireResponse {
@@ -511,7 +521,7 @@ impl Issuer for NodeService {
                 lease_ms: 2_000,
                 after_wait: true,
                 replayed: true,
-                granted_at_unix_ms: 0,
+                ..Granted::default()
             }),
             Action::LeaveQueue(how) => left(how),
             _ => left(LeftHow::Withdrawn),

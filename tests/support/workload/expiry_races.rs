@@ -36,6 +36,7 @@ async fn race(caller: &Caller, rng: &mut Rng, ttl: Duration) -> Option<()> {
             wait_ms: whole_ms(wait),
             attempt: 1,
             asked_at: None,
+            accepts_uncommitted: false,
         })
     };
     let [a, b] = RESOURCES.map(|it| call(acquire(it, "holder", ttl, Duration::ZERO)));

@@ -45,6 +45,7 @@ pub async fn run(callers: Vec<Caller>, mut rng: Rng, state: RunState) {
                 // Callers of the JSON API do not count their attempts.
                 attempt: u32::from(rng.percent(75)),
                 asked_at: None,
+                accepts_uncommitted: false,
             },
             caller: rng.pick(&callers).clone(),
             rng: Rng::new(rng.next()),

@@ -2,6 +2,7 @@
 
 pub mod caller;
 pub mod client;
+pub mod early_grants;
 pub mod expiry_races;
 pub mod guards;
 pub mod http_script;

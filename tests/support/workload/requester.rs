@@ -166,6 +166,7 @@ impl Requester {
             attempt: u32::from(rng.percent(80)),
             asked_at: position.filter(|_| rng.percent(80)),
             wait_ms: wait_ms * u64::from(rng.percent(75)),
+            accepts_uncommitted: false,
         };
         match self.requests.last() {
             Some(last)

@@ -30,6 +30,7 @@ pub use types::{Proposal, Reply, TypeConfig};
 
 pub(super) use encoding::{
     DecodeError, SnapshotHeader, check_payload, command_prefix, decode_payload, encode_payload,
+    stored_command,
 };
 pub(super) use floor_gate::{FloorGate, needs_floor};
 pub(super) use log::{APPEND_BYTES_MAX, with_bytes_max};

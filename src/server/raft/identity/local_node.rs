@@ -221,6 +221,15 @@ impl LocalNode {
         self.store.committed()
     }
 
+    /// Reads entries of the log, committed or not.
+    pub(in crate::raft) fn read_log(
+        &self,
+        range: std::ops::Range<u64>,
+        bytes_max: usize,
+    ) -> Result<Vec<store::LogEntry>, store::StoreError> {
+        self.store.read(range, bytes_max)
+    }
+
     /// Identifies this process without revealing its secret.
     pub(in crate::raft) fn secret_hash(&self) -> SecretHash {
         hash(&self.config.secret)

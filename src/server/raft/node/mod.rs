@@ -13,6 +13,7 @@
 mod fatal;
 mod start;
 mod status;
+mod unapplied;
 
 use std::{
     pin::pin,

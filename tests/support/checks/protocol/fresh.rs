@@ -1,12 +1,12 @@
 //! FRESH: a response reflects every entry that any node had applied when the call was sent.
 //!
 //! That is more than the entries that were acknowledged, because watches and `Status` show all applied ones. The
-//! exceptions are the answers that the protocol lets any node give from its own state, and reads whose `after_token`
-//! is live in the state that they show.
+//! exceptions are the answers that the protocol lets any node give from its own state, early grants, and reads whose
+//! `after_token` is live in the state that they show.
 
 use fencepost_proto::v1::{admit_response, report_response};
 
-use super::CallHistory;
+use super::{CallHistory, early::early_grant};
 use crate::{
     checks::CheckResult,
     history::calls::{Call, Request, Response},
@@ -36,7 +36,7 @@ pub(super) fn linearized_at(history: &CallHistory<'_>, call: &Call) -> Option<u6
         (_, Response::Report(response)) => {
             !matches!(response.outcome, Some(report_response::Outcome::Ahead(_)))
         }
-        _ => shows_own_grant(history, call),
+        _ => early_grant(call).is_some() || shows_own_grant(history, call),
     };
     (!is_local).then_some(response.header()?.applied_index)
 }

@@ -6,6 +6,7 @@ mod attached;
 mod backed;
 mod contact;
 mod deadline;
+mod early;
 mod failure;
 mod fresh;
 mod grace;
@@ -45,9 +46,10 @@ pub use proposals::MachineClock;
 
 pub type Check = fn(&CallHistory<'_>) -> CheckResult;
 
-pub const CHECKS: [(&str, Check); 13] = [
+pub const CHECKS: [(&str, Check); 14] = [
     ("MODEL", model::check),
     ("RESPONSE", response::check),
+    ("EARLY", early::check),
     ("FRESH", fresh::check),
     ("QUORUM", quorum::check),
     ("FAILURE", failure::check),

@@ -10,6 +10,7 @@ use fencepost_proto::v1::{
 use super::{
     CallHistory,
     contact::knows_isolation,
+    early::early_grant,
     failure::{DEADLINE_IN_QUEUE, is_recalled},
     fresh::{linearized_at, shows_own_grant},
     grace, key,
@@ -62,6 +63,7 @@ impl CallHistory<'_> {
             add("calls", &self.call_situations(call));
             add("waiting calls", &self.wait_situations(call));
             add("reads after a token", &self.after_token_situations(call));
+            add("early grants", &self.early_grant_situations(call));
             add("responses", &response_situations(call));
             add("tickets", &self.resume_call_situations(call));
             let raced = self
@@ -81,6 +83,15 @@ impl CallHistory<'_> {
             .into_iter()
             .map(|((group, name), times)| (format!("{group}: {name}"), times));
         named.collect()
+    }
+
+    fn early_grant_situations(&self, call: &Call) -> [(&'static str, bool); 2] {
+        let token = early_grant(call).and_then(|(_, granted)| granted.token);
+        let is_issued = token.map(|token| self.model.grants.contains_key(&token.value));
+        [
+            ("one comes true", is_issued == Some(true)),
+            ("one is lost with its release", is_issued == Some(false)),
+        ]
     }
 
     fn spans_terms(&self, call: &Call) -> bool {

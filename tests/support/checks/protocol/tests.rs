@@ -38,6 +38,7 @@ fn request(holder: &str, wait_ms: u64) -> v1::AcquireRequest {
         attempt: 1,
         asked_at: None,
         wait_ms,
+        accepts_uncommitted: false,
     }
 }
 

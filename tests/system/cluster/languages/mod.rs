@@ -26,6 +26,7 @@ mod closing;
 mod commands;
 mod contention;
 mod driver;
+mod early_grants;
 mod endpoints;
 mod events;
 mod failover;
@@ -102,7 +103,8 @@ macro_rules! long_cases {
             members::unused_members, members::member_with_a_wrong_certificate,
             names::one_name_for_all_nodes, names::one_name_with_tls, names::unreliable_lookups,
             names::another_cluster_at_an_old_address, busy_or_outage::an_outage_is_not_a_busy_lock,
-            many_locks::many_locks, many_locks::thousands_of_waiters, many_locks::closing_with_many_locks
+            many_locks::many_locks, many_locks::thousands_of_waiters, many_locks::closing_with_many_locks,
+            early_grants::early_grants, early_grants::hand_over_across_zones
         }
     };
 }
@@ -167,7 +169,7 @@ mod python_async {
         shared::shared_locks, shared::calls_for_shared_locks, memory::shared_locks_in_memory,
         outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access,
         pinned::pinned_client_recovers, busy_or_outage::an_outage_is_not_a_busy_lock,
-        closing::closing_with_running_work, revocation::pending_revocations,
+        closing::closing_with_running_work, revocation::pending_revocations, early_grants::early_grants,
         many_locks::many_locks, many_locks::thousands_of_waiters, many_locks::closing_with_many_locks
     }
 }

@@ -108,7 +108,7 @@ class AskedAt(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., applied_index: _Optional[int] = ...) -> None: ...
 
 class AcquireRequest(_message.Message):
-    __slots__ = ("resource", "holder", "ttl_ms", "request_id", "attempt", "asked_at", "wait_ms")
+    __slots__ = ("resource", "holder", "ttl_ms", "request_id", "attempt", "asked_at", "wait_ms", "accepts_uncommitted")
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
@@ -116,6 +116,7 @@ class AcquireRequest(_message.Message):
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     ASKED_AT_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_UNCOMMITTED_FIELD_NUMBER: _ClassVar[int]
     resource: str
     holder: str
     ttl_ms: int
@@ -123,7 +124,8 @@ class AcquireRequest(_message.Message):
     attempt: int
     asked_at: AskedAt
     wait_ms: int
-    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., request_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., asked_at: _Optional[_Union[AskedAt, _Mapping]] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+    accepts_uncommitted: bool
+    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., request_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., asked_at: _Optional[_Union[AskedAt, _Mapping]] = ..., wait_ms: _Optional[int] = ..., accepts_uncommitted: bool = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
     __slots__ = ("header", "granted", "held", "ended", "left")
@@ -184,18 +186,20 @@ class Refused(_message.Message):
     def __init__(self) -> None: ...
 
 class Granted(_message.Message):
-    __slots__ = ("token", "lease_ms", "after_wait", "replayed", "granted_at_unix_ms")
+    __slots__ = ("token", "lease_ms", "after_wait", "replayed", "granted_at_unix_ms", "uncommitted")
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     AFTER_WAIT_FIELD_NUMBER: _ClassVar[int]
     REPLAYED_FIELD_NUMBER: _ClassVar[int]
     GRANTED_AT_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    UNCOMMITTED_FIELD_NUMBER: _ClassVar[int]
     token: Token
     lease_ms: int
     after_wait: bool
     replayed: bool
     granted_at_unix_ms: int
-    def __init__(self, token: _Optional[_Union[Token, _Mapping]] = ..., lease_ms: _Optional[int] = ..., after_wait: bool = ..., replayed: bool = ..., granted_at_unix_ms: _Optional[int] = ...) -> None: ...
+    uncommitted: bool
+    def __init__(self, token: _Optional[_Union[Token, _Mapping]] = ..., lease_ms: _Optional[int] = ..., after_wait: bool = ..., replayed: bool = ..., granted_at_unix_ms: _Optional[int] = ..., uncommitted: bool = ...) -> None: ...
 
 class Held(_message.Message):
     __slots__ = ("holder", "token", "remaining_ms", "queue", "replayed")

@@ -25,8 +25,9 @@ the requests, that grants do not overlap, that tokens increase, and that each cl
 events. If a check fails, the exit code is 1.
 
 The clients do not claim their grants. A real holder claims a grant from the queue with a renewal before it \
-starts its work. Its hand-over thus takes two commits instead of one, so expect about half this rate. The \
-exception is a holder with a TTL of at most 2s that has waited for less than a third of it.
+starts its work. That is a second commit, so expect about half this rate if the disks or the CPU decide. Between \
+distant nodes, the two commits share a round trip. A holder with a TTL of at most 2s that has waited for less than a \
+third of it needs no claim.
 
 Examples:
   fencepost bench handover

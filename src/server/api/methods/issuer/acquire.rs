@@ -38,6 +38,18 @@ pub(in crate::api) struct ValidatedAcquire {
     acquire: fencepost_issuer::Acquire,
     /// No other copy of the request was sent before. A client that does not count its attempts may have sent one.
     is_first_copy: bool,
+    accepts_uncommitted: bool,
+}
+
+impl ValidatedAcquire {
+    /// How long the call must have waited before its grant needs a claim. Only then does an early grant save time.
+    fn claim_needed_after(&self) -> Duration {
+        let ttl = self.acquire.ttl;
+        match ttl.unclaimed_lease() == ttl {
+            true => ttl.as_duration() / 3,
+            false => Duration::ZERO,
+        }
+    }
 }
 
 impl Method for Acquire {
@@ -61,6 +73,7 @@ impl Method for Acquire {
         Ok(ValidatedAcquire {
             acquire: validate::acquire(request)?,
             is_first_copy: request.attempt == 1,
+            accepts_uncommitted: request.accepts_uncommitted,
         })
     }
 
@@ -77,6 +90,7 @@ impl Method for Acquire {
         validated: &Self::Validated,
         client: Option<IpAddr>,
     ) -> Result<Option<WaitHandle>, Failure> {
+        let early_after = (validated.accepts_uncommitted).then(|| validated.claim_needed_after());
         let validated = &validated.acquire;
         if validated.wait_ms == 0 {
             return Ok(None);
@@ -110,6 +124,9 @@ impl Method for Acquire {
                 // A proxy that retries sends the same attempt again, also for a frozen caller.
                 is_repeated: matches!(status, RequestStatus::Waiting { attempt, .. } if attempt < validated.attempt),
             });
+        }
+        if let Some(age) = early_after {
+            waiting.allow_early_grant(clock::now() + age);
         }
         Ok(Some(waiting))
     }
@@ -267,6 +284,24 @@ impl Backend {
                     ..waiter_grant(token, lease.as_ms(), after_wait, queued_at)
                 }),
             ),
+            WaitOutcome::Uncommitted {
+                token,
+                lease,
+                granted_at_ms,
+            } => {
+                return Ok(v1::AcquireResponse {
+                    // It must name an applied entry, because clients use it as `asked_at`.
+                    header: Some(self.node.current_header()),
+                    outcome: Some(Wire::Granted(v1::Granted {
+                        token: Some(token.into()),
+                        lease_ms: lease.as_ms(),
+                        after_wait: true,
+                        replayed: true,
+                        granted_at_unix_ms: granted_at_ms,
+                        uncommitted: true,
+                    })),
+                });
+            }
             WaitOutcome::Ended { at, token, how } => (
                 at,
                 Wire::Ended(v1::Ended {
@@ -309,6 +344,7 @@ fn waiter_grant(token: Token, lease_ms: u64, after_wait: bool, queued_at: u64) -
         after_wait,
         replayed: token.index() < queued_at,
         granted_at_unix_ms: 0,
+        uncommitted: false,
     }
 }
 

@@ -7,19 +7,32 @@
 use std::time::Instant;
 
 use fencepost_core::grant::EndedHow;
-use fencepost_issuer::Replica;
+use fencepost_issuer::{Command, LogId, Replica};
 
+use super::early_grant::is_forecast;
 use crate::api::{
-    base::{CallError, validate::GrantKey},
+    base::{
+        CallError,
+        validate::{GrantKey, ValidatedRenewal},
+    },
     methods::Backend,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GrantState {
     Live,
+    /// An entry that is not applied yet makes this grant. Only a renewal can have this state.
+    Forecast,
     /// The token was issued, and its grant has ended.
     Ended(EndedHow),
     Unknown,
+}
+
+impl GrantState {
+    /// Whether the log decides the outcome.
+    pub(super) fn needs_entry(self) -> bool {
+        matches!(self, Self::Live | Self::Forecast)
+    }
 }
 
 fn grant_state(replica: &Replica, key: &GrantKey) -> GrantState {
@@ -37,29 +50,66 @@ fn grant_state(replica: &Replica, key: &GrantKey) -> GrantState {
 
 impl Backend {
     /// `Live` may be outdated when a command is applied. The other results are current as of the call.
-    pub(super) async fn check_grants(
+    pub(super) async fn check_grant(
         &self,
-        keys: &[&GrantKey],
+        key: &GrantKey,
+        deadline: Instant,
+    ) -> Result<GrantState, CallError> {
+        if self.grant_state(key) == GrantState::Live {
+            return Ok(GrantState::Live);
+        }
+        self.node.read_barrier(deadline).await?;
+        Ok(self.grant_state(key))
+    }
+
+    /// Like [`Self::check_grant`]. A forecast may also be outdated.
+    pub(super) async fn check_renewed_grants(
+        &self,
+        renewals: &[ValidatedRenewal],
         deadline: Instant,
     ) -> Result<Vec<GrantState>, CallError> {
-        let states = self.grant_states(keys);
-        if states
-            .iter()
-            .all(|grant_state| *grant_state == GrantState::Live)
-        {
+        let states = self.renewed_states(renewals);
+        if states.iter().all(|state| state.needs_entry()) {
             return Ok(states);
         }
         self.node.read_barrier(deadline).await?;
-        Ok(self.grant_states(keys))
+        Ok(self.renewed_states(renewals))
     }
 
-    fn grant_states(&self, keys: &[&GrantKey]) -> Vec<GrantState> {
-        let look = |replica: &Replica| {
-            let grant_states = keys.iter().map(|key| grant_state(replica, key));
-            grant_states.collect()
+    /// The state of the grant at this node, without a read barrier.
+    pub(super) fn grant_state(&self, key: &GrantKey) -> GrantState {
+        let state = self.node.read_applied(|replica| grant_state(replica, key));
+        state.unwrap_or(GrantState::Unknown)
+    }
+
+    fn renewed_states(&self, renewals: &[ValidatedRenewal]) -> Vec<GrantState> {
+        let states = self.states_with_forecasts(renewals, &[]);
+        match states.contains(&GrantState::Unknown) {
+            true => self.states_with_forecasts(renewals, &self.node.raft().unapplied_commands()),
+            false => states,
+        }
+    }
+
+    fn states_with_forecasts(
+        &self,
+        renewals: &[ValidatedRenewal],
+        unapplied: &[(LogId, Command)],
+    ) -> Vec<GrantState> {
+        let state_of = |replica: &Replica, one: &ValidatedRenewal| {
+            // An entry names only the token. So even after a wrong forecast, this one could not shorten another holder's lease.
+            let only_extends = one.renewal.ttl.is_none() && !one.is_finished;
+            match grant_state(replica, &one.key) {
+                GrantState::Unknown
+                    if only_extends && is_forecast(replica, unapplied, &one.key) =>
+                {
+                    GrantState::Forecast
+                }
+                state => state,
+            }
         };
+        let look = |replica: &Replica| renewals.iter().map(|one| state_of(replica, one)).collect();
         let states = self.node.read_applied(look);
         // No entry was applied here yet.
-        states.unwrap_or_else(|| vec![GrantState::Unknown; keys.len()])
+        states.unwrap_or_else(|| vec![GrantState::Unknown; renewals.len()])
     }
 }

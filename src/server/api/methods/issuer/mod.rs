@@ -1,6 +1,7 @@
 //! Methods for lock holders.
 
 mod acquire;
+mod early_grant;
 mod grant_state;
 mod outcome;
 mod read;

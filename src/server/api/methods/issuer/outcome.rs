@@ -157,6 +157,7 @@ impl Backend {
             after_wait: false,
             replayed,
             granted_at_unix_ms: granted_at,
+            uncommitted: false,
         }
     }
 

@@ -1,6 +1,6 @@
 //! `Issuer.Release`: ends only the grant that the caller names.
 
-use std::time::Instant;
+use std::{pin::pin, time::Instant};
 
 use fencepost_core::grant::EndedHow;
 use fencepost_issuer::{Command, Outcome, ReleaseOutcome};
@@ -40,8 +40,8 @@ impl Method for Release {
         key: &GrantKey,
         Execution { deadline, .. }: Execution<'_>,
     ) -> Result<Self::Response, CallError> {
-        let (outcome, header) = match backend.check_grants(&[key], deadline).await?.first() {
-            Some(GrantState::Live) => {
+        let (outcome, header) = match backend.check_grant(key, deadline).await? {
+            GrantState::Live => {
                 let (outcome, applied) = backend.release(key, deadline).await?;
                 (outcome, backend.node.header(applied))
             }
@@ -70,10 +70,10 @@ impl Method for Release {
 }
 
 /// The outcome for a grant that is not live.
-fn outcome_without_entry(state: Option<&GrantState>) -> ReleaseOutcome {
+fn outcome_without_entry(state: GrantState) -> ReleaseOutcome {
     match state {
-        Some(GrantState::Ended(EndedHow::Released)) => ReleaseOutcome::Released,
-        Some(GrantState::Ended(how)) => ReleaseOutcome::Ended { how: *how },
+        GrantState::Ended(EndedHow::Released) => ReleaseOutcome::Released,
+        GrantState::Ended(how) => ReleaseOutcome::Ended { how },
         _ => ReleaseOutcome::Unknown,
     }
 }
@@ -89,7 +89,12 @@ impl Backend {
             token: key.token,
             stamped_at_ms: clock::wall_ms(),
         });
-        let committed = self.proposer.propose(&command, deadline).await?;
+        let mut proposal = pin!(self.proposer.propose(&command, deadline));
+        let committed = tokio::select! {
+            biased;
+            committed = &mut proposal => committed,
+            _answered_until_commit = self.grant_early(key) => proposal.await,
+        }?;
         match committed.outcome {
             Outcome::Release(outcome) => Ok((outcome, committed.at.index)),
             other => Err(outcome_mismatch(&other)),

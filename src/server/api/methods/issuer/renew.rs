@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use crate::api::{
     base::{
         CallError, Priority,
-        validate::{self, ValidatedRenewal},
+        validate::{self, GrantKey, ValidatedRenewal},
     },
     methods::{Backend, Execution, Method, propose::outcome_mismatch},
 };
@@ -67,15 +67,13 @@ impl Backend {
         validated: &[ValidatedRenewal],
         deadline: Instant,
     ) -> Result<v1::RenewResponse, CallError> {
-        let keys: Vec<_> = validated.iter().map(|validated| &validated.key).collect();
-        let states = self.check_grants(&keys, deadline).await?;
+        let states = self.check_renewed_grants(validated, deadline).await?;
         // Before the cluster is finalized, a last renewal is an ordinary one.
         let can_finish = validated.iter().any(|one| one.is_finished) && self.has_grant_stages();
         let is_last = |one: &ValidatedRenewal| one.is_finished && can_finish;
         let live = |last: bool| -> Vec<_> {
             let items = validated.iter().zip(&states);
-            let items =
-                items.filter(|(one, state)| **state == GrantState::Live && is_last(one) == last);
+            let items = items.filter(|(one, state)| state.needs_entry() && is_last(one) == last);
             items.map(|(one, _)| one.renewal).collect()
         };
         let ordinary = live(false);
@@ -83,7 +81,7 @@ impl Backend {
         let mut renewed = if ordinary.is_empty() {
             Vec::new().into_iter()
         } else {
-            let has_claim = self.has_claim(&ordinary);
+            let has_claim = states.contains(&GrantState::Forecast) || self.has_claim(&ordinary);
             self.renewals
                 .renew(ordinary, has_claim, deadline)
                 .await?
@@ -101,6 +99,9 @@ impl Backend {
                     finished.next().unwrap_or(RenewOutcome::Unknown)
                 }
                 GrantState::Live => renewed.next().unwrap_or(RenewOutcome::Unknown),
+                GrantState::Forecast => {
+                    self.verify_claim(&one.key, renewed.next().unwrap_or(RenewOutcome::Unknown))
+                }
                 GrantState::Ended(how) => RenewOutcome::Ended { how },
                 GrantState::Unknown => RenewOutcome::Unknown,
             };
@@ -110,6 +111,16 @@ impl Backend {
             outcomes: outcomes.collect(),
             header: Some(self.node.current_header()),
         })
+    }
+
+    /// The entry of a claim names only the token. So a wrong forecast would make two holders, if the claim did not also
+    /// need an applied grant with its resource and holder.
+    fn verify_claim(&self, key: &GrantKey, outcome: RenewOutcome) -> RenewOutcome {
+        match self.grant_state(key) {
+            GrantState::Live => outcome,
+            GrantState::Ended(how) => RenewOutcome::Ended { how },
+            GrantState::Forecast | GrantState::Unknown => RenewOutcome::Unknown,
+        }
     }
 
     /// Proposes each last renewal as an entry, because it may pass its lock on. `has_renewed` says whether the other items

@@ -83,6 +83,7 @@ impl Method for Resume {
             // A forgotten id does not act twice, because its ticket has ended.
             asked_at: None,
             wait_ms: 0,
+            accepts_uncommitted: false,
         };
         Ok(ValidatedResume {
             acquire: validate::acquire(&acquire)?,

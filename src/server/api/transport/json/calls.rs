@@ -12,9 +12,10 @@ use fencepost_proto::{
     },
 };
 use http::Response;
+use tokio::time::sleep;
 use tonic::{Code, Status};
 
-use super::{count, fields::Input, response, wait_limit::WaitLimit};
+use super::{abandon::AbandonOnDrop, count, fields::Input, response, wait_limit::WaitLimit};
 use crate::{
     access::CallOrigin,
     api::{
@@ -30,7 +31,10 @@ use crate::{
     },
     clock,
     limit::Limit,
+    raft::ClusterContact,
 };
+
+const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Call<'a> {
     pub(super) api: &'a Api,
@@ -75,25 +79,79 @@ impl Call<'_> {
         let _permit = permit
             .transpose()
             .map_err(|failure| count(self.api, failure))?;
-        let response = self.call::<Acquire>(&mut request).await;
-        let granted = match present(response.map_err(advise_new_id)?.outcome)? {
-            Acquired::Granted(granted) => granted,
-            Acquired::Held(held) => return Ok(response::held(&held)),
-            Acquired::Ended(ended) => return Ok(response::ended(ended.how)),
-            Acquired::Left(left) => return Ok(response::left(left.how)),
-        };
-        let grant = v1::RenewItem {
-            resource: request.resource,
-            // The call has put the name of the caller before it.
-            holder: request.holder,
-            token: present(granted.token)?.value,
-            ttl_ms: 0,
-            finished: false,
-        };
-        if granted.after_wait && self.origin.has_input_ended() {
-            return Err(count(self.api, caller_left()));
+        let response = (self.call::<Acquire>(&mut request).await).map_err(advise_new_id)?;
+        let is_early = matches!(response.outcome, Some(Acquired::Granted(it)) if it.uncommitted);
+        // A caller's own request counts as attempt 0. Its retry may get the grant through another node.
+        let abandon = (is_early && request.attempt > 0)
+            .then(|| AbandonOnDrop::new(self.api, &self.origin, &request));
+        let answer = self.finish_acquire(request, response).await?;
+        if let Some(abandon) = abandon {
+            abandon.disarm();
         }
-        self.confirm(grant, &granted, request.ttl_ms).await
+        Ok(answer)
+    }
+
+    async fn finish_acquire(
+        &self,
+        mut request: v1::AcquireRequest,
+        mut response: v1::AcquireResponse,
+    ) -> CallResult {
+        loop {
+            let granted = match present(response.outcome)? {
+                Acquired::Granted(granted) => granted,
+                Acquired::Held(held) => return Ok(response::held(&held)),
+                Acquired::Ended(ended) => return Ok(response::ended(ended.how)),
+                Acquired::Left(left) => return Ok(response::left(left.how)),
+            };
+            let mut grant = v1::RenewItem {
+                resource: request.resource.clone(),
+                // The call has put the name of the caller before it.
+                holder: request.holder.clone(),
+                token: present(granted.token)?.value,
+                ttl_ms: 0,
+                finished: false,
+            };
+            if granted.after_wait && self.origin.has_input_ended() {
+                return Err(count(self.api, caller_left()));
+            }
+            if !granted.uncommitted {
+                return self.confirm(grant, &granted, request.ttl_ms).await;
+            }
+            let claim = tokio::select! {
+                biased;
+                claim = self.send_renewal(&mut grant) => claim,
+                failure = self.loss_of_contact() => return Err(count(self.api, failure)),
+            };
+            if let Ok((Renewal::Renewed(renewed), before_ms)) = claim {
+                return self.lease(&grant, before_ms + renewed.lease_ms);
+            }
+            response = self.repeat(&mut request).await?;
+        }
+    }
+
+    /// No node reports a waiter during its claim. So if this one is cut off, the caller must reach another in time.
+    async fn loss_of_contact(&self) -> Failure {
+        let node = &self.api.node;
+        while node.raft().recent_contact(clock::now()) == ClusterContact::InTouch {
+            sleep(CONTACT_CHECK_INTERVAL).await;
+        }
+        node.retry_elsewhere(
+            "this node lost contact with its cluster while the call waited in the queue",
+        )
+    }
+
+    /// Sends a request again that is in the queue, or has a grant.
+    async fn repeat(
+        &self,
+        request: &mut v1::AcquireRequest,
+    ) -> Result<v1::AcquireResponse, Failure> {
+        // After a higher attempt, the leader would take the caller's own retry for an outdated one.
+        request.attempt = 0;
+        let response = self.call::<Acquire>(request).await;
+        response.map_err(|failure| Failure {
+            effect: Effect::Unknown,
+            ..failure
+        })
     }
 
     async fn resume(&self, mut request: v1::ResumeRequest) -> CallResult {
@@ -137,19 +195,32 @@ impl Call<'_> {
         })
     }
 
-    async fn renew(&self, grant: v1::RenewItem, unknown: fn() -> Response<Bytes>) -> CallResult {
-        // The lease starts after this moment. Like the lease itself, the time before it has a margin for the caller's clock.
+    async fn renew(
+        &self,
+        mut grant: v1::RenewItem,
+        unknown: fn() -> Response<Bytes>,
+    ) -> CallResult {
+        match self.send_renewal(&mut grant).await? {
+            (Renewal::Renewed(renewed), before_ms) => {
+                self.lease(&grant, before_ms + renewed.lease_ms)
+            }
+            (Renewal::Ended(ended), _) => Ok(response::ended(ended.how)),
+            (Renewal::Unknown(_), _) => Ok(unknown()),
+        }
+    }
+
+    /// Also returns how much of the caller's time has certainly passed before the lease starts.
+    async fn send_renewal(&self, grant: &mut v1::RenewItem) -> Result<(Renewal, u64), Failure> {
+        // Like the lease itself, the time before it has a margin for the caller's clock.
         let before_ms = clock::whole_ms(self.elapsed());
         let before_ms = before_ms * (1_000 - LEASE_MARGIN_PER_MILLE) / 1_000;
-        let mut request = v1::RenewRequest { items: vec![grant] };
+        let items = vec![grant.clone()];
+        let mut request = v1::RenewRequest { items };
         let outcomes = self.call::<Renew>(&mut request).await?.outcomes;
-        match present(outcomes.first().and_then(|first| first.outcome))? {
-            Renewal::Renewed(renewed) => {
-                self.lease(&request.items[0], before_ms + renewed.lease_ms)
-            }
-            Renewal::Ended(ended) => Ok(response::ended(ended.how)),
-            Renewal::Unknown(_) => Ok(unknown()),
-        }
+        // The call has put the name of the caller before the holder.
+        *grant = request.items.remove(0);
+        let outcome = present(outcomes.first().and_then(|first| first.outcome))?;
+        Ok((outcome, before_ms))
     }
 
     /// `valid_ms` counts from when the caller sent its request.
@@ -168,17 +239,26 @@ impl Call<'_> {
         clock::now().saturating_duration_since(self.received_at)
     }
 
-    /// Calls a method as gRPC does, with the default deadline.
     async fn call<M: Method>(&self, request: &mut M::Request) -> Result<M::Response, Failure> {
-        let arrival = Arrival {
-            received_at: clock::now(),
-            timeout: None,
-            origin: &self.origin,
-            waiting_calls: self.waiting_calls.as_ref(),
-        };
-        let response = self.api.path.handle::<M>(request, arrival).await;
-        response.map_err(|status| failure(&status))
+        call_method::<M>(self.api, &self.origin, self.waiting_calls.as_ref(), request).await
     }
+}
+
+/// Calls a method as gRPC does, with the default deadline.
+pub(super) async fn call_method<M: Method>(
+    api: &Api,
+    origin: &CallOrigin,
+    waiting_calls: Option<&Limit>,
+    request: &mut M::Request,
+) -> Result<M::Response, Failure> {
+    let arrival = Arrival {
+        received_at: clock::now(),
+        timeout: None,
+        origin,
+        waiting_calls,
+    };
+    let response = api.path.handle::<M>(request, arrival).await;
+    response.map_err(|status| failure(&status))
 }
 
 /// The cluster remembers a refusal at its limits, and would repeat it for the same request id.

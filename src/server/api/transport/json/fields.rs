@@ -175,6 +175,8 @@ fn acquire(resource: String, mut fields: Fields, api: &Api) -> Result<v1::Acquir
         request_id,
         attempt,
         asked_at: None,
+        // The node claims each grant for the caller.
+        accepts_uncommitted: true,
     })
 }
 

@@ -4,6 +4,7 @@
 //! follows those rules itself ([`calls`]), so that status 200 means that the caller holds the lock. Each step is an ordinary
 //! call of a method, with its access rules, limits, forwarding and metrics.
 
+mod abandon;
 mod calls;
 mod fields;
 mod headers;

@@ -84,6 +84,14 @@ pub(super) fn command_body(proposal: &Proposal) -> &[u8] {
     proposal.0.get(1..).unwrap_or_default()
 }
 
+/// Returns the command in a stored entry; `None` for an entry of another kind.
+pub(in crate::raft) fn stored_command(payload: Bytes) -> Option<fencepost_issuer::Command> {
+    match decode_payload(payload).ok()? {
+        EntryPayload::Normal(proposal) => codec::decode_command(command_body(&proposal)).ok(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    }
+}
+
 /// Whether an entry raises the token floor.
 pub(super) fn raises_floor(payload: &EntryPayload) -> bool {
     matches!(payload, EntryPayload::Normal(proposal) if codec::is_raise_floor(command_body(proposal)))

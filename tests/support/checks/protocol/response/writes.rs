@@ -8,7 +8,9 @@ use fencepost_proto::v1::{
 use super::{View, same};
 use crate::{
     checks::protocol::{
-        Verdict, key,
+        Verdict,
+        early::early_grant,
+        key,
         model::number,
         require, resume_key,
         state::{LiveGrant, RequestStatus},
@@ -19,6 +21,10 @@ use crate::{
 impl View<'_> {
     pub(super) fn acquire(&self, sent: &v1::AcquireRequest, got: &v1::AcquireResponse) -> Verdict {
         use acquire_response::Outcome;
+        // It shows no state yet, so EARLY judges it.
+        if early_grant(self.call).is_some() {
+            return Ok(());
+        }
         let (history, step) = (self.history, self.history.step(self.index));
         let command = &history.line(self.index).ok_or("no entry")?.command;
         let request = match sent.request_id.is_empty() {
@@ -277,6 +283,7 @@ fn granted(live: &LiveGrant, replayed: bool) -> v1::Granted {
         after_wait: live.after_wait,
         replayed,
         granted_at_unix_ms: live.message.granted_at_unix_ms,
+        uncommitted: false,
     }
 }
 
