@@ -14,6 +14,8 @@ import type { CallParameters, Lane, Transport } from "./transport.js";
 import { DAY_MS } from "./validate.js";
 
 const RESTART_PAUSE_MS = 30;
+/** No node reports a waiter while it claims an early grant. So it soon repeats its request. */
+const EARLY_CLAIM_MS = 500;
 const MISSED_TURN = new Error("the request has lost its position or its turn");
 
 export interface LockRequest {
@@ -139,7 +141,7 @@ export class Acquisition {
       }
       key.attempt += 1;
       // V8 is many times slower if fields follow a spread.
-      return { ttlMs: BigInt(this.#ttlMs), waitMs: BigInt(waitMs), ...key };
+      return { ttlMs: BigInt(this.#ttlMs), waitMs: BigInt(waitMs), acceptsUncommitted: waitMs > 0, ...key };
     };
     const onUnknownEffect = () => this.#unresolved.add(key!);
     const limits = {
@@ -159,6 +161,17 @@ export class Acquisition {
     let outcome: AcquireResponse["outcome"];
     try {
       ({ outcome } = await this.transport.call(Issuer.method.acquire, request, limits));
+      while (outcome.case === "granted" && outcome.value.uncommitted) {
+        // The token may never be issued, so the cleanup must withdraw the request.
+        onUnknownEffect();
+        const grant = await this.#claimEarly(outcome.value, signal);
+        if (grant) {
+          this.#unresolved.delete(key!);
+          return grant;
+        }
+        const rest = { waitMs: Math.max(1, this.#remainingWaitMs()), lane: "immediate" as const, isRetry: true };
+        ({ outcome } = await this.transport.call(Issuer.method.acquire, request, { ...limits, ...rest }));
+      }
     } catch (error) {
       if (!(error instanceof StatusError && error.code === status.ABORTED) || signal.aborted) throw error;
       // TOO_OLD, so there is no grant. The header of this response has a current log position for the next request.
@@ -203,6 +216,15 @@ export class Acquisition {
     return new Grant(key, this.transport.cluster.issuer, this.#ttlMs, { sent, leaseMs: Number(leaseMs) });
   }
 
+  /** Claims a grant that is not committed yet. Returns nothing if the request must be repeated. */
+  async #claimEarly(early: Granted, signal: AbortSignal): Promise<Grant | undefined> {
+    const claiming = this.claims.claim(this.#keyOf(early), { signal, timeoutMs: EARLY_CLAIM_MS });
+    const claimed = await claiming.catch(() => undefined);
+    if (claimed?.outcome?.case !== "renewed") return undefined;
+    const lease = { sent: claimed.sent, leaseMs: Number(claimed.outcome.value.leaseMs) };
+    return new Grant(this.#record(early), this.transport.cluster.issuer, this.#ttlMs, lease);
+  }
+
   /** Returns only if this holder has merely missed its turn. */
   #throwIfFinal(outcome: Outcome): void {
     const { resource } = this.#names;
@@ -224,10 +246,14 @@ export class Acquisition {
     }
   }
 
-  #record({ token }: Granted): GrantKey {
+  #keyOf({ token }: Granted): GrantKey {
     if (!token?.value) throw new CallFailedError(`the grant of ${this.#names.resource} has no token`);
-    this.transport.cluster.observeToken(token.value);
-    this.#granted = { token: token.value, ...this.#names };
+    return { token: token.value, ...this.#names };
+  }
+
+  #record(granted: Granted): GrantKey {
+    this.#granted = this.#keyOf(granted);
+    this.transport.cluster.observeToken(this.#granted.token);
     return this.#granted;
   }
 

@@ -19,6 +19,9 @@ from ._window import Lane
 from .guard._fence import Fence
 from .v1 import issuer_pb2 as pb
 
+# No node reports a waiter while it claims an early grant. So it soon repeats its request.
+_EARLY_CLAIM_SECONDS = 0.5
+
 
 class Acquisition:
     """Acquires one lock, which is renewed until `clean_up`. An election has an infinite `wait`."""
@@ -99,6 +102,7 @@ class Acquisition:
             ttl_ms=round(self._ttl * 1000),
             wait_ms=round(wait * 1000),
             request_id=secrets.token_bytes(16),
+            accepts_uncommitted=wait > 0,
         )
         first_sent = _clock.now()
 
@@ -114,6 +118,10 @@ class Acquisition:
 
         try:
             reply = await calls.call(next_attempt, budget, wait=wait)
+            while reply.response.granted.uncommitted:
+                if grant := await self._claim_early(reply.response.granted):
+                    return grant
+                reply = await calls.call_in_lane(Lane.IMMEDIATE, next_attempt, budget, wait=wait)
         except CallFailedError as error:
             if error.code != Code.ABORTED.value[0]:
                 raise
@@ -142,6 +150,25 @@ class Acquisition:
         if budget.wait:
             budget.wait.record_missed_turn()
         return None
+
+    async def _claim_early(self, granted: pb.Granted) -> Grant | None:
+        """Claims a grant that is not committed yet. Returns None if the request must be repeated.
+
+        The token may never be issued. So until then, the cleanup withdraws the request.
+        """
+        cluster = self._services.calls.cluster
+        fence = Fence(token=granted.token.value, resource=self.resource, issuer=cluster.issuer)
+        early = Grant(fence, self._holder, _clock.now(), granted.lease_ms)
+        try:
+            outcome, sent = await self._services.claims.send(early, Budget(_EARLY_CLAIM_SECONDS))
+        except CallFailedError:
+            return None
+        claimed = Grant(fence, self._holder, sent, outcome.renewed.lease_ms)
+        if not outcome.HasField("renewed") or claimed.loss():
+            return None
+        self._token = fence.token
+        cluster.last_token = max(cluster.last_token, self._token)
+        return claimed
 
     async def _confirm(self, granted: pb.Granted, first_sent: _clock.Instant) -> Grant | None:
         """Returns the lease of a response, after a renewal if it needs one."""

@@ -19,6 +19,9 @@ import java.util.Optional;
  * the queue.
  */
 final class Acquisition {
+  /** No node reports a waiter while it claims an early grant. So it soon repeats its request. */
+  private static final long EARLY_CLAIM_MS = 500;
+
   private final Hold hold;
   private final Calls calls;
   private final HoldOptions options;
@@ -51,7 +54,8 @@ final class Acquisition {
         AcquireRequest.newBuilder()
             .setResource(resource)
             .setHolder(hold.holder)
-            .setTtlMs(options.leaseMs());
+            .setTtlMs(options.leaseMs())
+            .setAcceptsUncommitted(options.waitMs > 0);
     waitEnd = Deadline.after(options.waitMs);
     deadline = Deadline.after(outageMs + hold.timeoutMs);
   }
@@ -102,12 +106,16 @@ final class Acquisition {
   private Optional<Lease> acquire() throws NotAcquiredException, InterruptedException {
     firstSent = null;
     grant = null;
-    var acquire = hold.newCall(Rpc.ACQUIRE, this::nextAttempt, deadline);
-    acquire.candidate = hold.candidate;
-    call = acquire;
     AcquireResponse response;
     try {
-      response = calls.run(acquire).response();
+      response = calls.run(newAcquire()).response();
+      while (response.getGranted().getUncommitted()) {
+        Optional<Lease> lease = claimEarly(response.getHeader(), response.getGranted());
+        if (lease.isPresent()) {
+          return lease;
+        }
+        response = calls.run(repeatedAcquire()).response();
+      }
     } catch (CallFailedException e) {
       if (e.code() != Status.Code.ABORTED) {
         throw e;
@@ -135,6 +143,22 @@ final class Acquisition {
             : Loss.of(response.getEnded()).description());
   }
 
+  private Call<AcquireRequest, AcquireResponse> newAcquire() {
+    var acquire = hold.newCall(Rpc.ACQUIRE, this::nextAttempt, deadline);
+    acquire.candidate = hold.candidate;
+    call = acquire;
+    return acquire;
+  }
+
+  /** Continues a request that may be in the queue, as a retry would. */
+  private Call<AcquireRequest, AcquireResponse> repeatedAcquire() {
+    var acquire = newAcquire();
+    acquire.waits = true;
+    acquire.canHaveHadEffect = true;
+    acquire.mayStream = false;
+    return acquire;
+  }
+
   /** Retries differ only in their number. With another wait, the node would refuse the id. */
   private AcquireRequest nextAttempt() {
     if (firstSent == null) {
@@ -150,6 +174,28 @@ final class Acquisition {
     }
     call.waits = request.getWaitMs() > 0;
     return request.setAttempt(request.getAttempt() + 1).build();
+  }
+
+  /**
+   * Claims a grant that is not committed yet. An empty result means to repeat the request. The
+   * token may never be issued, so after a failure the cleanup withdraws the request.
+   */
+  private Optional<Lease> claimEarly(ResponseHeader header, Granted granted)
+      throws InterruptedException {
+    RenewItem early = item(request.getResource(), request.getHolder(), granted);
+    Claims.Result claim;
+    try {
+      claim = calls.claims.claim(hold, early, Deadline.after(EARLY_CLAIM_MS));
+    } catch (CallFailedException e) {
+      return Optional.empty();
+    }
+    var validity = new Interval(claim.sent(), claim.outcome().getRenewed().getLeaseMs());
+    if (!claim.outcome().hasRenewed() || validity.safeMs() <= 0) {
+      return Optional.empty();
+    }
+    grant = early;
+    calls.cluster.sawToken(grant.getToken());
+    return Optional.of(new Lease(hold, header, grant, options, validity));
   }
 
   /** Turns a grant into a lease. It renews first if the grant is short, old or of unknown age. */
