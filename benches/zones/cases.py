@@ -109,10 +109,13 @@ def locks(run: Run, cluster: Cluster) -> None:
     free = Load(80 * unit, 5 * unit, pause_ms=unit, work_ms=unit / 4)
     hot = replace(free, duration_ms=110 * unit, lead_in_ms=30 * unit, holders=8)
     eight = replace(hot, holders=64, resources=8)
+    # Each asks again when its release has returned, so the next release may precede that commit.
+    two = replace(hot, holders=2, pause_ms=0)
     for row, case, times_of in (
         ("a free lock", free, History.acquire_times),
         ("hand-over of one hot lock", hot, History.hand_over_times),
         ("hand-over with eight hot locks", eight, History.hand_over_times),
+        ("hand-over between only two holders", two, History.hand_over_times),
     ):
         for column, history in _with_each_ttl(run, cluster, row, case):
             _add_round_trips(run, row, column, times_of(history), unit)
@@ -130,12 +133,13 @@ def several(run: Run, cluster: Cluster) -> None:
 
 def reading(run: Run, cluster: Cluster) -> None:
     unit = run.lay_out(run.round_trip_ms, run.round_trip_ms)
-    # Both systems confirm reads in rounds of heartbeats, one round at a time. A caller that never
-    # paused would always arrive at the same point of a round. These pauses vary by two whole round
-    # trips, so a read arrives at any point.
+    # Both systems confirm reads in rounds of heartbeats. A caller that never paused would always
+    # arrive at the same point of a round. These pauses vary by two whole round trips, so a read
+    # arrives at any point.
     one = ReadLoad(600 * unit, callers=1, pause_ms=2 * unit)
     eight = replace(one, duration_ms=200 * unit, callers=8)
-    for callers, case in {"one caller": one, "eight callers": eight}.items():
+    many = replace(eight, duration_ms=100 * unit, callers=64)
+    for callers, case in {"one caller": one, "eight callers": eight, "64 callers": many}.items():
         row = f"a read of a lock's state with {callers}, in round trips"
         with steady_leader(cluster) as zone:
             measure = partial(reads.run, cluster, zone, case, run.round_trip_ms)
@@ -189,18 +193,19 @@ def shared(run: Run, cluster: Cluster) -> None:
         row = f"hand-over between exclusive holders of a shared lock after a {length} job"
         for column, history in _with_each_ttl(run, cluster, row, case):
             _add_round_trips(run, row, column, history.hand_over_times(EXCLUSIVE), unit)
-    _behind_busy_workers(run, cluster)
+    _behind_busy_workers(run, cluster, unit)
 
 
-def _behind_busy_workers(run: Run, cluster: Cluster) -> None:
-    row = "an exclusive wait behind 8 workers with jobs of 0.5 to 1.5 s"
+def _behind_busy_workers(run: Run, cluster: Cluster, unit: float) -> None:
+    """Counts from the last release, because the whole wait mostly shows the length of the jobs."""
+    row = "hand-over from the last of 8 shared holders to an exclusive one"
     sides = (EXCLUSIVE, *[SHARED] * 8)
     # The workers start together after an exclusive job, and fall out of step during this pause.
     busy = Load(
         20_000, 0, holders=18, resources=2, work_ms=1000, sides=sides, exclusive_pause_ms=2000
     )
     for column, history in _with_each_ttl(run, cluster, row, busy):
-        run.report.add(f"{row}, ms", column, with_range(history.acquire_times(EXCLUSIVE)))
+        _add_round_trips(run, row, column, history.hand_over_times(EXCLUSIVE), unit)
 
 
 def calls(run: Run, cluster: Cluster) -> None:

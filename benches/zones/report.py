@@ -23,9 +23,14 @@ COLUMNS = OUR_COLUMNS + OTHER_COLUMNS
 MAIN_ROWS = {
     "a free lock, in round trips",
     "hand-over of one hot lock, in round trips",
+    "hand-over between only two holders, in round trips",
     "eight free resources in one hold with a wait, in round trips",
     "a read of a lock's state with one caller, in round trips",
     "a read of a lock's state with eight callers, in round trips",
+    "a command while one node is far, ms",
+    "a command while one node is far, with a pinned cluster id, ms",
+    "a command while one node is off, ms",
+    "a command while one node is off, with a pinned cluster id, ms",
 }
 
 MANUAL, README = ROOT / "docs/benchmarks.md", ROOT / "benches/zones/README.md"
