@@ -106,9 +106,10 @@ impl Clients {
             let (rng, recorder) = (Rng::new(self.rng.next()), self.recorder.clone());
             tasks.spawn(ttl_changes::run(self.library(), 502, recorder, rng, state));
         }
-        if self.rng.fork(4).percent(35) {
-            let (rng, call_time) = (self.rng.fork(5), self.control.scenario.call_time());
-            let (callers, state) = (self.callers(506), self.state.clone());
+        let races = if self.rng.fork(4).percent(30) { 2 } else { 0 };
+        for id in (506..).take(races) {
+            let (rng, call_time) = (self.rng.fork(id.into()), self.control.scenario.call_time());
+            let (callers, state) = (self.callers(id), self.state.clone());
             tasks.spawn(early_grants::run(callers, rng, call_time, state));
         }
         if self.rng.fork(2).percent(30) {

@@ -25,7 +25,7 @@ impl Script {
     /// Returns when the leader has measured its distance to the followers.
     async fn start_at_a_distance(&mut self) -> ([Host; 3], ReleaseRequest) {
         let hosts = self.start().await;
-        sleep(ms(2_000)).await;
+        sleep(ms(2_500)).await;
         let found = self.node(hosts[0]).inspect(RESOURCE).await;
         let grant = found.unwrap().grant.unwrap();
         let release = ReleaseRequest {

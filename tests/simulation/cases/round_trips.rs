@@ -56,6 +56,8 @@ fn eight_hot_locks_pass_on_in_one_commit_even_with_a_claim() {
         let client = script.clients.library();
         let delays = followers.map(|host| Delayed(host, ROUND_TRIP));
         let _far = script.control.impose(delays);
+        // The leader makes early grants once it has measured the distance.
+        sleep(ms(2_500)).await;
         for ttl_ms in [2_000, 2_001, 30_000] {
             let ttl = Ttl::from_ms(ttl_ms).unwrap();
             for took in join_all((0..8).map(|lock| hand_over(&client, lock, ttl))).await {

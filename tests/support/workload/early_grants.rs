@@ -1,4 +1,4 @@
-//! A client that aims at early grants. Two waiters ask for them, and claim them. Just before the holder's release, other
+//! A client that aims at early grants. Four waiters ask for them, and claim them. Just before the holder's release, other
 //! calls may end its grant or change the first waiter.
 //!
 //! It has its own resources, because only the checks of single calls can judge it.
@@ -19,17 +19,14 @@ const TTL_MS: u64 = 2_500;
 
 /// Runs until [`RunState::stop`] is set. `callers` has one for each node.
 pub async fn run(callers: Vec<Caller>, mut rng: Rng, call_time: Duration, state: RunState) {
-    for number in 0.. {
-        if state.stop.load(Ordering::Relaxed) {
-            return;
-        }
+    while !state.stop.load(Ordering::Relaxed) {
         let race = Race {
             callers: &callers,
-            resource: format!("early/{number}"),
+            resource: format!("early/{}", rng.next()),
             call_time,
         };
         race.run(&mut rng).await;
-        sleep(rng.millis(20, 300)).await;
+        sleep(rng.millis(10, 100)).await;
     }
 }
 
@@ -52,10 +49,12 @@ impl Race<'_> {
         let leader = self.callers.iter().find(|it| it.node == leader)?;
         let rivals = self.rivals(token, rng);
         let delay = commit_time * u32::try_from(rng.below(4)).unwrap() / 4;
-        let others = [(); 2].map(|()| rng.pick(self.callers));
+        let others = [(); 4].map(|()| rng.pick(self.callers));
         join!(
             self.wait("first", leader, others[0]),
             self.wait("second", leader, others[1]),
+            self.wait("third", leader, others[2]),
+            self.wait("fourth", leader, others[3]),
             async {
                 sleep(2 * commit_time).await;
                 let rivals = JoinSet::from_iter(rivals.into_iter().map(|it| self.call(leader, it)));

@@ -18,6 +18,7 @@ mod elections;
 mod full_register;
 mod harness_faults;
 mod hostile;
+mod http_early_grants;
 mod isolated_member;
 mod languages;
 mod late_nodes;

@@ -8,7 +8,7 @@ use fencepost_testing::{
     nodes::Cluster,
     waiting::{TIMEOUT, eventually},
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{
     commands::{LONG, token, unique},
@@ -129,6 +129,8 @@ pub(super) async fn hand_over_across_zones(language: Language) {
     cluster.relays().set_delay(Duration::from_millis(2));
     let fixture = Fixture::new(language, &cluster.endpoints(), cluster).await;
     let (driver, relays) = (&fixture.driver, fixture.cluster.relays());
+    // The leader measures its distance to the followers.
+    sleep(Duration::from_millis(2_500)).await;
     meets_deadline("a hand-over in one round trip", async || {
         let (resource, first, second) = (unique("hot"), unique("first"), unique("second"));
         driver.request_as(&first, &resource, LONG, LONG);
