@@ -2,7 +2,7 @@ import { status } from "@grpc/grpc-js";
 
 import type { Claims } from "./claims.js";
 import type { RequestKey } from "./cleanup.js";
-import { Instant, nowMs, sleep } from "./clock.js";
+import { after, Instant, nowMs, onAbort, sleep } from "./clock.js";
 import { CallFailedError, NotAcquiredError } from "./errors.js";
 import { EndedHow, Issuer, LeftHow, Tickets } from "./gen/fencepost/v1/issuer_pb.js";
 import type { AcquireResponse, Granted, RenewOutcome } from "./gen/fencepost/v1/issuer_pb.js";
@@ -203,12 +203,7 @@ export class Acquisition {
     // With a TTL of at most 2 s, a grant from the queue already has its whole lease.
     const isShort = granted.afterWait && leaseMs !== BigInt(this.#ttlMs);
     if (isShort || granted.replayed || firstSent.elapsedMs() > this.#ttlMs / 3) {
-      const claimed = await this.claims.claim(key, {
-        signal,
-        timeoutMs: this.#timeoutMs + this.#remainingWaitMs(),
-        afterOutage: this.#afterOutage,
-        onFailure: this.#onFailure,
-      });
+      const claimed = await this.#sendClaim(key, signal);
       if (claimed.outcome?.case !== "renewed") return claimed.outcome;
       sent = claimed.sent;
       leaseMs = claimed.outcome.value.leaseMs;
@@ -218,11 +213,26 @@ export class Acquisition {
 
   /** Claims a grant that is not committed yet. Returns nothing if the request must be repeated. */
   async #claimEarly(early: Granted, signal: AbortSignal): Promise<Grant | undefined> {
-    const claiming = this.claims.claim(this.#keyOf(early), { signal, timeoutMs: EARLY_CLAIM_MS });
-    const claimed = await claiming.catch(() => undefined);
+    const key = this.#keyOf(early);
+    // As the timeout of the call, the limit would count against a node that is only slow.
+    const stop = new AbortController();
+    const cancelTimer = after(EARLY_CLAIM_MS, () => stop.abort());
+    const unlink = onAbort(signal, () => stop.abort());
+    const claimed = await this.#sendClaim(key, stop.signal).catch(() => undefined);
+    cancelTimer();
+    unlink();
     if (claimed?.outcome?.case !== "renewed") return undefined;
     const lease = { sent: claimed.sent, leaseMs: Number(claimed.outcome.value.leaseMs) };
     return new Grant(this.#record(early), this.transport.cluster.issuer, this.#ttlMs, lease);
+  }
+
+  #sendClaim(key: GrantKey, signal: AbortSignal): ReturnType<Claims["claim"]> {
+    return this.claims.claim(key, {
+      signal,
+      timeoutMs: this.#timeoutMs + this.#remainingWaitMs(),
+      afterOutage: this.#afterOutage,
+      onFailure: this.#onFailure,
+    });
   }
 
   /** Returns only if this holder has merely missed its turn. */

@@ -65,6 +65,11 @@ export class Retries {
     this.#lane = call.lane;
     this.#backoff = this.#newBackoff();
     this.#failingSince = call.begun;
+    // Such a call continues a request that is in the queue.
+    if (call.waitMs > 0 && call.lane === "immediate") {
+      this.canHaveHadEffect = true;
+      this.#positionUntil = call.begun + POSITION_MS;
+    }
   }
 
   /** False for urgent calls: renewals, cleanup, and the retries of a waiter or a watch that a node may have accepted. */

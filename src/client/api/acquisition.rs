@@ -16,7 +16,7 @@ use crate::base::request::AcquireRequest;
 use crate::call::attempts::Attempts;
 use crate::call::retry::Answer;
 use crate::routing::known_cluster::KnownCluster;
-use crate::transport::method::{Acquire, Inspect, Renew};
+use crate::transport::method::{Acquire, Inspect};
 
 /// No node reports a waiter while it claims an early grant. So it soon repeats its request, which keeps its position.
 const EARLY_CLAIM_TIMEOUT: Duration = Duration::from_millis(500);
@@ -135,13 +135,11 @@ impl Client {
             match answer {
                 Ok(answer) => match answer.response.outcome {
                     Some(acquire_response::Outcome::Granted(early)) if early.uncommitted => {
-                        // The request may still be in the queue, so a dropped future must withdraw it.
-                        attempts.outcome_unknown = true;
+                        attempts.record_early_grant();
                         let claim = Box::pin(self.claim_early(request, early, attempts));
                         if let Some(grant) = claim.await? {
                             return Ok(AcquireOutcome::Granted(grant));
                         }
-                        attempts.round.forget_tried();
                     }
                     _ => return self.decode_outcome(request, answer, attempts),
                 },
@@ -168,9 +166,10 @@ impl Client {
             token: token.map_err(|error| bad_answer(error.into()))?.value(),
             ttl: None,
         }];
-        let claiming = self.state.attempts_for::<Renew>(EARLY_CLAIM_TIMEOUT);
-        let outcomes = self.renew_with(claiming, &claim).await;
-        let Ok(&[RenewOutcome::Renewed { lease, safe_until }]) = outcomes.as_deref() else {
+        // As the deadline of the call, this limit would count against a node whose commits are only slow.
+        let claimed = tokio::time::timeout(EARLY_CLAIM_TIMEOUT, self.renew(&claim)).await;
+        let outcome = claimed.ok().and_then(|outcomes| outcomes.ok()?.pop());
+        let Some(RenewOutcome::Renewed { lease, safe_until }) = outcome else {
             return Ok(None);
         };
         Ok(Some(AcquiredGrant {

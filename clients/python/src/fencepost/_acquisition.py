@@ -1,5 +1,6 @@
 """The protocol of one lock: acquire, claim, and at the end hand it to the cleanup."""
 
+import asyncio
 import math
 import secrets
 
@@ -159,10 +160,15 @@ class Acquisition:
         cluster = self._services.calls.cluster
         fence = Fence(token=granted.token.value, resource=self.resource, issuer=cluster.issuer)
         early = Grant(fence, self._holder, _clock.now(), granted.lease_ms)
+        # As the deadline of the call, the limit would count against a node that is only slow.
+        claim = asyncio.create_task(self._services.claims.send(early, self.budget))
         try:
-            outcome, sent = await self._services.claims.send(early, Budget(_EARLY_CLAIM_SECONDS))
-        except CallFailedError:
+            await asyncio.wait([claim], timeout=_EARLY_CLAIM_SECONDS)
+        finally:
+            claim.cancel()
+        if not claim.done() or isinstance(claim.exception(), CallFailedError):
             return None
+        outcome, sent = claim.result()
         claimed = Grant(fence, self._holder, sent, outcome.renewed.lease_ms)
         if not outcome.HasField("renewed") or claimed.loss():
             return None

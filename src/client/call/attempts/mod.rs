@@ -238,6 +238,13 @@ impl Attempts {
         final_error
     }
 
+    /// The request has a position or a grant. So it stays urgent, and a dropped future must withdraw it.
+    pub(crate) fn record_early_grant(&mut self) {
+        self.outcome_unknown = true;
+        self.priority.record_position();
+        self.round.forget_tried();
+    }
+
     /// Records `cause` for the error of this call, unless a more specific recent one is known.
     pub(crate) fn record_cause(&mut self, cause: Cause) {
         self.causes.record(cause, self.round.number());

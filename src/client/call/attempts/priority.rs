@@ -38,6 +38,10 @@ impl Priority {
         })
     }
 
+    pub(super) fn record_position(&mut self) {
+        (self.refused_since, self.has_lost_position) = (None, false);
+    }
+
     pub(super) fn record_failure(&mut self, is_overload: bool, now: BootInstant) {
         self.refused_since = is_overload.then(|| self.refused_since.unwrap_or(now));
         self.has_lost_position = self

@@ -19,9 +19,6 @@ import java.util.Optional;
  * the queue.
  */
 final class Acquisition {
-  /** No node reports a waiter while it claims an early grant. So it soon repeats its request. */
-  private static final long EARLY_CLAIM_MS = 500;
-
   private final Hold hold;
   private final Calls calls;
   private final HoldOptions options;
@@ -183,14 +180,12 @@ final class Acquisition {
   private Optional<Lease> claimEarly(ResponseHeader header, Granted granted)
       throws InterruptedException {
     RenewItem early = item(request.getResource(), request.getHolder(), granted);
-    Claims.Result claim;
-    try {
-      claim = calls.claims.claim(hold, early, Deadline.after(EARLY_CLAIM_MS));
-    } catch (CallFailedException e) {
+    Claims.Result claim = calls.claims.claimBriefly(hold, early, deadline).orElse(null);
+    if (claim == null || !claim.outcome().hasRenewed()) {
       return Optional.empty();
     }
     var validity = new Interval(claim.sent(), claim.outcome().getRenewed().getLeaseMs());
-    if (!claim.outcome().hasRenewed() || validity.safeMs() <= 0) {
+    if (validity.safeMs() <= 0) {
       return Optional.empty();
     }
     grant = early;

@@ -5,6 +5,7 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import fencepost.v1.IssuerOuterClass.RenewItem;
 import fencepost.v1.IssuerOuterClass.RenewOutcome;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
+import fencepost.v1.IssuerOuterClass.RenewResponse;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
@@ -57,26 +58,55 @@ final class Claims {
         ownCalls.release();
       }
     }
-    Optional<Result> shared = claimTogether(grant, deadline);
+    Optional<Result> shared =
+        claimTogether(grant, Math.min(calls.timeoutMs, deadline.remainingMs() / 2));
     return shared.isPresent() ? shared.get() : claimAlone(hold, grant, deadline);
+  }
+
+  /**
+   * Gives the claim of an early grant only one attempt, because no node reports its waiter
+   * meanwhile. The result is empty after a failure.
+   */
+  Optional<Result> claimBriefly(Hold hold, RenewItem grant, Deadline deadline)
+      throws InterruptedException {
+    if (!ownCalls.tryAcquire()) {
+      return claimTogether(grant, ATTEMPT_MS);
+    }
+    try {
+      var call = newCall(hold, grant, deadline);
+      call.retry = failure -> false;
+      return Optional.of(run(call));
+    } catch (CallFailedException e) {
+      return Optional.empty();
+    } finally {
+      ownCalls.release();
+    }
   }
 
   private Result claimAlone(Hold hold, RenewItem grant, Deadline deadline)
       throws InterruptedException {
+    return run(newCall(hold, grant, deadline));
+  }
+
+  private static Call<RenewRequest, RenewResponse> newCall(
+      Hold hold, RenewItem grant, Deadline deadline) {
     var call = new Call<>(Rpc.RENEW, RenewRequest.newBuilder().addItems(grant)::build, deadline);
     call.candidate = hold.candidate;
     call.afterOutage = hold::noteOutage;
-    var reply = calls.run(call.urgent(Lane.IMMEDIATE, ATTEMPT_MS));
+    return call.urgent(Lane.IMMEDIATE, ATTEMPT_MS);
+  }
+
+  private Result run(Call<RenewRequest, RenewResponse> call) throws InterruptedException {
+    var reply = calls.run(call);
     return new Result(Renewer.outcome(reply.response(), 0), reply.sent());
   }
 
-  private Optional<Result> claimTogether(RenewItem grant, Deadline deadline)
-      throws InterruptedException {
+  private Optional<Result> claimTogether(RenewItem grant, long waitMs) throws InterruptedException {
     var claim = new Claim(grant, new CompletableFuture<>());
     try {
       unsent.add(claim);
       startSharedCall();
-      return claim.result.get(Math.min(calls.timeoutMs, deadline.remainingMs() / 2), MILLISECONDS);
+      return claim.result.get(waitMs, MILLISECONDS);
     } catch (ExecutionException | TimeoutException e) {
       return Optional.empty();
     } finally {
