@@ -171,9 +171,11 @@ class Pool(ExitStack):
         return worker
 
     def grow(self, language: str, size: int) -> None:
-        while len(self.members) < size:
-            self.join(language)
-        self.settle("joins")
+        """Adds the workers as a rolling deployment does. On two cores, 90 at once can overload the nodes until leases end."""
+        while missing := size - len(self.members):
+            for _ in range(min(missing, max(7, len(self.members) // 4))):
+                self.join(language)
+            self.settle("joins")
 
     def remove(self, number: signal.Signals, worker: Replica | None = None) -> Replica:
         """Stops, kills or freezes a worker, by default the oldest."""
