@@ -97,6 +97,11 @@ impl Language {
         }
     }
 
+    /// Java's client only tells the holder. Its integrations log a loss.
+    pub(super) fn logs_losses(self) -> bool {
+        self.name != "java"
+    }
+
     /// Rust has no `close`: a program drops its locks.
     pub(super) fn can_close(self) -> bool {
         self.name != RUST.name

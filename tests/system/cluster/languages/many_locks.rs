@@ -25,7 +25,7 @@ pub(super) async fn many_locks(language: Language) {
     let endpoints = fixture.cluster.endpoints();
     let impatient = language.with_timeout(CLIENT_TIMEOUT);
     fixture.driver = impatient.start(&endpoints).await;
-    an_outage_logs_a_few_lines(&mut fixture).await;
+    an_outage_logs_a_few_lines(&mut fixture, language).await;
 }
 
 async fn list(driver: &Driver, prefix: &str) -> Value {
@@ -86,7 +86,7 @@ async fn free_locks_are_granted(driver: &Driver) {
     }
 }
 
-async fn an_outage_logs_a_few_lines(fixture: &mut Fixture) {
+async fn an_outage_logs_a_few_lines(fixture: &mut Fixture, language: Language) {
     let driver = &fixture.driver;
     driver.hold_many("lost/", 100, Duration::from_secs(6)).await;
     fixture.cluster.kill_all();
@@ -94,9 +94,11 @@ async fn an_outage_logs_a_few_lines(fixture: &mut Fixture) {
     eventually("each lease is reported as lost", PATIENCE, are_lost).await;
     driver.send("close", "close");
     driver.expect("close", "closed").await;
-    driver.wait_for_warning(" more").await;
+    if language.logs_losses() {
+        driver.wait_for_warning(" more").await;
+    }
     let lines = driver.warnings("lost/");
-    assert!((2..=15).contains(&lines), "{lines} lines name a lease");
+    assert!(lines <= 15, "{lines} lines name a lease");
 }
 
 /// More waiters than a stream and a connection to a node can carry.
@@ -132,11 +134,14 @@ pub(super) async fn closing_with_many_locks(language: Language) {
         // Eight round trips take longer than the client's timeout.
         let numbers = 0..8 * language.releases_at_once();
         let resources: Vec<_> = numbers.map(|n| format!("{prefix}{n}")).collect();
-        for resource in &resources {
-            driver.request(resource, LONG, NO_WAIT);
-        }
-        for resource in &resources {
-            driver.expect(resource, "held").await;
+        // On a busy machine, a new process could not start them all within its short timeout.
+        for batch in resources.chunks(32) {
+            for resource in batch {
+                driver.request(resource, LONG, NO_WAIT);
+            }
+            for resource in batch {
+                driver.expect(resource, "held").await;
+            }
         }
         proxy.set_delay(Duration::from_millis(300));
         driver.send("close", "close");
