@@ -26,7 +26,10 @@ def lease_from_response():
 
 
 def no_probe():
-    _node.Connection.probe = lambda _connection, _timeout: asyncio.Future()
+    async def never(*_arguments):
+        await asyncio.Future()
+
+    _node.Connection._probe = never
 
 
 def float_token():

@@ -23,7 +23,8 @@ pub(super) async fn many_locks(language: Language) {
     waiters_delay_no_other_call(&fixture).await;
 
     let endpoints = fixture.cluster.endpoints();
-    let impatient = language.with_timeout(CLIENT_TIMEOUT);
+    // Closing takes this long in an outage.
+    let impatient = language.with_timeout(3 * CLIENT_TIMEOUT);
     fixture.driver = impatient.start(&endpoints).await;
     an_outage_logs_a_few_lines(&mut fixture, language).await;
 }
