@@ -63,7 +63,7 @@ step_recipes() {
     install_python_client "$leaders" -r "$PWD/tests/integrations/recipes/gevent.txt"
     go_examples build -ldflags=-w -o "$leaders/bin/go-leader" ./leader
     FENCEPOST_BINARY="$(debug_binary)" tests/integrations/recipes/run "$packages" "$python" "$leaders"
-    FENCEPOST_BINARY="$(debug_binary)" tests/integrations/recipes/partitions
+    FENCEPOST_BINARY="$(release_binary)" tests/integrations/recipes/partitions # debug builds cannot serve 100 workers
 }
 
 # install_python_recipe DIRECTORY RECIPE REQUIREMENTS: creates an environment, and copies the recipe into it.

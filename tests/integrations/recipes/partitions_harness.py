@@ -24,7 +24,7 @@ import psycopg
 from leader_harness import PATIENCE, Cluster, Program, Replica, wait_until
 
 PARTITIONS = 4096
-# Leases must outlast an election, while 100 workers share two cores with three debug builds of the node.
+# Leases must outlast an election, while 100 workers share two cores with three nodes.
 TTL = 10
 POLL = 0.5
 # The producer leaves this partition to the test.
