@@ -90,6 +90,7 @@ impl Language {
     /// How many releases a client has in progress at a node that is near.
     pub(super) fn releases_at_once(self) -> usize {
         match self.name {
+            "rust" if self.has_single_calls() => 24,
             "rust" => 256,
             "typescript" => 64,
             "python" => 32,
