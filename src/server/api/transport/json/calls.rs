@@ -121,6 +121,7 @@ impl Call<'_> {
                 biased;
                 claim = self.send_renewal(&mut grant) => claim,
                 failure = self.loss_of_contact() => return Err(count(self.api, failure)),
+                () = self.origin.input_ended() => return Err(count(self.api, caller_left())),
             };
             if let Ok((Renewal::Renewed(renewed), before_ms)) = claim {
                 return self.lease(&grant, before_ms + renewed.lease_ms);
