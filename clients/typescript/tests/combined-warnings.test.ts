@@ -8,9 +8,10 @@ test("a cause has one warning at once, and then a summary for each interval in w
   const emitted = collectWarnings(t);
   const warnings = new CombinedWarnings(200);
   const add = (resource: string, cause = "x") => warnings.add(cause, resource, `${resource} has problem ${cause}`);
-  for (const resource of "abcdefghijklm") add(resource);
+  // Its interval begins first, so it has ended when the other cause has its summary.
   add("a", "y");
-  assert.deepEqual(emitted.splice(0), ["a has problem x", "a has problem y"]);
+  for (const resource of "abcdefghijklm") add(resource);
+  assert.deepEqual(emitted.splice(0), ["a has problem y", "a has problem x"]);
   await until(() => emitted.length);
   assert.deepEqual(emitted.splice(0), [
     "12 more warnings like this, for b, c, d, e, f, g, h, i, j, k and others: m has problem x",
