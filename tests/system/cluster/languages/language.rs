@@ -98,9 +98,9 @@ impl Language {
         }
     }
 
-    /// Java's client only tells the holder. Its integrations log a loss.
+    /// Java and TypeScript report a loss only to its holder. Their unit tests cover the warnings of the cleanup.
     pub(super) fn logs_losses(self) -> bool {
-        self.name != "java"
+        !matches!(self.name, "java" | "typescript")
     }
 
     /// Rust has no `close`: a program drops its locks.
