@@ -227,7 +227,8 @@ impl Machine {
     }
 
     /// Returns a number that every later token exceeds.
-    pub(super) fn token_lower_bound(&self) -> u64 {
+    #[must_use]
+    pub fn token_lower_bound(&self) -> u64 {
         let sum = position_value(self.applied).unwrap_or(u64::MAX);
         sum.saturating_add(self.floor)
     }

@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use fencepost_core::grant::EndedHow;
-use fencepost_issuer::{Command, LogId, Replica};
+use fencepost_issuer::Replica;
 
 use super::early_grant::is_forecast;
 use crate::api::{
@@ -55,11 +55,8 @@ impl Backend {
         key: &GrantKey,
         deadline: Instant,
     ) -> Result<GrantState, CallError> {
-        if self.grant_state(key) == GrantState::Live {
-            return Ok(GrantState::Live);
-        }
-        self.node.read_barrier(deadline).await?;
-        Ok(self.grant_state(key))
+        let [state] = self.confirmed(|| [self.grant_state(key)], deadline).await?;
+        Ok(state)
     }
 
     /// Like [`Self::check_grant`]. A forecast may also be outdated.
@@ -68,12 +65,22 @@ impl Backend {
         renewals: &[ValidatedRenewal],
         deadline: Instant,
     ) -> Result<Vec<GrantState>, CallError> {
-        let states = self.renewed_states(renewals);
-        if states.iter().all(|state| state.needs_entry()) {
+        self.confirmed(|| self.renewed_states(renewals), deadline)
+            .await
+    }
+
+    /// Returns the result of `look`. Unless the log decides each outcome, it looks again after a read barrier.
+    async fn confirmed<States: AsRef<[GrantState]>>(
+        &self,
+        look: impl Fn() -> States,
+        deadline: Instant,
+    ) -> Result<States, CallError> {
+        let states = look();
+        if states.as_ref().iter().all(|state| state.needs_entry()) {
             return Ok(states);
         }
         self.node.read_barrier(deadline).await?;
-        Ok(self.renewed_states(renewals))
+        Ok(look())
     }
 
     /// The state of the grant at this node, without a read barrier.
@@ -83,24 +90,21 @@ impl Backend {
     }
 
     fn renewed_states(&self, renewals: &[ValidatedRenewal]) -> Vec<GrantState> {
-        let states = self.states_with_forecasts(renewals, &[]);
-        match states.contains(&GrantState::Unknown) {
-            true => self.states_with_forecasts(renewals, &self.node.raft().unapplied_commands()),
-            false => states,
-        }
-    }
-
-    fn states_with_forecasts(
-        &self,
-        renewals: &[ValidatedRenewal],
-        unapplied: &[(LogId, Command)],
-    ) -> Vec<GrantState> {
+        let is_ahead = |replica: &Replica| {
+            let applied = replica.machine().token_lower_bound();
+            renewals.iter().any(|one| one.key.token.get() > applied)
+        };
+        // Decoding the log is costly, and only a token that no applied entry has issued needs it.
+        let unapplied = match self.node.read_applied(is_ahead) {
+            Some(true) => self.node.raft().unapplied_commands(),
+            _ => Vec::new(),
+        };
         let state_of = |replica: &Replica, one: &ValidatedRenewal| {
             // An entry names only the token. So even after a wrong forecast, this one could not shorten another holder's lease.
             let only_extends = one.renewal.ttl.is_none() && !one.is_finished;
             match grant_state(replica, &one.key) {
                 GrantState::Unknown
-                    if only_extends && is_forecast(replica, unapplied, &one.key) =>
+                    if only_extends && is_forecast(replica, &unapplied, &one.key) =>
                 {
                     GrantState::Forecast
                 }
