@@ -1,4 +1,4 @@
-# Checks each change. This workflow has never run on GitHub: see docs/releasing.md.
+# Checks each change. This workflow has never run on GitHub: see tools/releasing/README.md.
 name: Change
 
 on:

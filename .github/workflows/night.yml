@@ -1,5 +1,5 @@
 # Runs `.ci/run long`. Each step gets a machine, because all together need more time and disk than one has.
-# This workflow has never run on GitHub: see docs/releasing.md.
+# This workflow has never run on GitHub: see tools/releasing/README.md.
 name: Night
 
 on:

@@ -1,5 +1,5 @@
 # Builds and publishes a tag. After a failure, re-run only the failed jobs: they resume with the same files.
-# The registries trust this file by its name. This workflow has never run on GitHub: see docs/releasing.md.
+# The registries trust this file by its name. This workflow has never run on GitHub: see tools/releasing/README.md.
 name: Release
 
 on:
@@ -171,7 +171,7 @@ jobs:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN || steps.crates.outputs.token }}
           TWINE_PASSWORD: ${{ secrets.PYPI_TOKEN }}
 
-  # It fails in the first release, because trusted publishing cannot create a package: see docs/releasing.md.
+  # It fails in the first release, because trusted publishing cannot create a package: see tools/releasing/README.md.
   npm:
     needs: dry-run
     runs-on: ubuntu-24.04

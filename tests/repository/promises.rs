@@ -1,10 +1,10 @@
-//! Each promise in `docs/guarantees.md` has existing tests in `docs/verification.md`.
+//! Each promise in `docs/guarantees.md` has existing tests in `tests/VERIFICATION.md`.
 
 use crate::markdown;
 use crate::tree::{Tree, assert_none, assert_one};
 
 const GUARANTEES: &str = "docs/guarantees.md";
-const PAGE: &str = "docs/verification.md";
+const PAGE: &str = "tests/VERIFICATION.md";
 
 /// The promises: the headings before "Not promised", in lower case.
 fn promised(tree: &Tree) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! Whole clusters with their clients in one thread, on simulated time. `docs/verification.md` says how to use it.
+//! Whole clusters with their clients in one thread, on simulated time. `tests/VERIFICATION.md` says how to use it.
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(

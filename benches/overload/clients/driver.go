@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A driver is a process with one client of any language. docs/writing-a-client.md describes its messages.
+// A driver is a process with one client of any language. clients/SPECIFICATION.md describes its messages.
 type driver struct {
 	pid      int
 	mu       sync.Mutex

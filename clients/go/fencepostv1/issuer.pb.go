@@ -1,6 +1,6 @@
 // The lock service: acquire, renew and release locks.
 //
-// This file and cluster.proto are the complete protocol. docs/writing-a-client.md has the algorithm of a client.
+// This file and cluster.proto are the complete protocol. clients/SPECIFICATION.md has the algorithm of a client.
 //
 // Ground rules
 //   * Send a call to any node. It forwards the call to the leader if necessary (one hop). The response header names the

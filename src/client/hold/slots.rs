@@ -1,6 +1,6 @@
 //! Semaphores: one of N slots, built from exclusive locks.
 //!
-//! The names and steps are those of `docs/writing-a-client.md`, so that clients in all languages share a semaphore.
+//! The names and steps are those of `clients/SPECIFICATION.md`, so that clients in all languages share a semaphore.
 //! Only the locks of the slots limit the holders. The queue lock makes the order fair. A caller leaves the lowest
 //! free slots to the callers ahead of it, one for each. The others are its spare slots.
 

@@ -1,7 +1,7 @@
 //! The times that decide whether a waiter keeps its position. The compiler checks their relations.
 //!
 //! The clients depend on these times. They probe the node of a waiting call, and must leave a silent one before
-//! [`DETACHED_AFTER`] has passed (rule 7 of `docs/writing-a-client.md`):
+//! [`DETACHED_AFTER`] has passed (rule 7 of `clients/SPECIFICATION.md`):
 //!
 //! | client | pause before a probe | timeout of the probe |
 //! |---|---|---|

@@ -15,7 +15,7 @@ _KEPT = (
     "tests/compatibility/last_release/*",
     "tests/compatibility/releases/*",
     "CHANGELOG.md",
-    "docs/releasing.md",
+    "tools/releasing/README.md",
     "tools/releasing/home/*",
     "tools/set-home",
     ".ci/home",

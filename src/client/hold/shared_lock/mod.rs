@@ -2,7 +2,7 @@
 //!
 //! A caller takes one ordinary lock of its side ([`acquisition`]), and then waits until the other side has no grant
 //! with a lower token ([`turn`]). Tokens rise in the order of the log across all resources, so of two conflicting
-//! callers exactly one waits for the other. The [`names`] and steps are those of `docs/writing-a-client.md`.
+//! callers exactly one waits for the other. The [`names`] and steps are those of `clients/SPECIFICATION.md`.
 
 mod acquisition;
 mod exclusive;

@@ -1,6 +1,6 @@
 //! Talks to a driver: a program that exposes one client of a library as JSON lines. `benches/clients` uses it too.
 //!
-//! "The driver" in docs/writing-a-client.md describes its commands and events.
+//! "The driver" in clients/SPECIFICATION.md describes its commands and events.
 
 use std::{
     io::{BufRead as _, BufReader, Read, Write as _},
