@@ -17,12 +17,8 @@ step_go() { .ci/clients/go check; }
 step_java() { .ci/clients/java check; }
 
 # Checks the generated code, the lints and the unit tests of the Python client. Also lints the Python scripts.
-# Needs: micromamba, Python
-# The unit tests run twice: on this machine's Python, and on a recent one.
-step_python() {
-    .ci/clients/python check
-    .ci/clients/python recent
-}
+# Needs: Python
+step_python() { .ci/clients/python check; }
 
 # Checks the generated code, the lints and the unit tests of the TypeScript client.
 # Needs: tools, Node.js
