@@ -123,10 +123,10 @@ jobs:
           path: target/dist
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: "24" # its npm can use trusted publishing
+          node-version: "26"
           package-manager-cache: false
       # Cargo packs the crates again. Only the version that built them gives the same bytes.
-      - run: rustup toolchain install 1.95.0 --profile minimal --no-self-update && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal --no-self-update && rustup default 1.100.1
       - run: pipx install twine==7.0.0
       - id: crates
         if: env.HAS_CRATES_TOKEN != 'true'
@@ -158,7 +158,7 @@ jobs:
           name: release
           path: target/dist
       # Cargo packs the crates again. Only the version that built them gives the same bytes.
-      - run: rustup toolchain install 1.95.0 --profile minimal --no-self-update && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal --no-self-update && rustup default 1.100.1
       - run: pipx install twine==7.0.0
       - id: crates
         if: env.HAS_CRATES_TOKEN != 'true'
@@ -190,7 +190,7 @@ jobs:
           path: target/dist
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: "24" # its npm can use trusted publishing
+          node-version: "26"
           package-manager-cache: false
       - run: tools/publish npm
 

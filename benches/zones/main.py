@@ -34,7 +34,7 @@ from processes import InvalidError
 from report import Report
 
 EPILOG = """\
-It needs root, iproute2, a C compiler and Go. ZooKeeper needs JDK 17 and Maven.
+It needs root, iproute2, a C compiler and Go. ZooKeeper needs JDK 25 and Maven.
 benches/servers/install builds or downloads etcd and ZooKeeper.
 FENCEPOST_BINARY names an optimized `fencepost`, which saves its build. The client libraries are
 always those of this checkout.

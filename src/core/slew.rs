@@ -5,7 +5,6 @@
 //!
 //! Nodes, the client and the commands share this module. It is not part of the stable API.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -82,7 +81,7 @@ impl SlewDetector {
     }
 
     /// Checks once a second, until the future is dropped.
-    pub async fn run(mut self, mut report: impl FnMut(Slew)) -> Infallible {
+    pub async fn run(mut self, mut report: impl FnMut(Slew)) -> ! {
         loop {
             if let Some(slew) = self.check() {
                 report(slew);

@@ -56,8 +56,10 @@ pub use node::{NodeTls, Port};
 #[cfg(feature = "node")]
 pub use port::{Caller, PortTls, ServerStream};
 
+/// The cryptography of every connection, also of those that other libraries make.
 #[allow(deprecated, reason = "ring needs no CMake: see ADR 14")]
-fn provider() -> Arc<CryptoProvider> {
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 

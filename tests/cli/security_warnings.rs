@@ -29,7 +29,9 @@ async fn a_node_warns_of_the_certificate_of_a_caller() {
     let line = log.lines().find(|line| line.contains(warning)).unwrap();
     assert!(line.contains("ops"), "{line}");
 
-    let tls = ureq::tls::TlsConfig::builder().disable_verification(true);
+    let tls = ureq::tls::TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(fencepost_tls::provider())
+        .disable_verification(true);
     let agent = ureq::Agent::config_builder()
         .proxy(None)
         .tls_config(tls.build());

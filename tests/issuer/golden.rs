@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::str::FromStr;
 
 use fencepost_core::grant::{AskedAt, ClusterId, LeftHow, Revocation, Ttl};
 use fencepost_issuer::{
@@ -9,7 +10,7 @@ use fencepost_issuer::{
     Promote, RaiseFloor, RaiseLevel, Release, Renew, Renewal, RequestKey, Revoke, Withdraw,
     Withdrawal,
 };
-use goldenscript::ArgumentConsumer;
+use goldenscript::{ArgumentConsumer, Context};
 
 use crate::fixture::{Fixture, STAMP_MS, acquire, cluster, holder, key, machine_within, resource};
 use crate::text::{
@@ -48,8 +49,10 @@ struct ScriptRunner {
 }
 
 impl goldenscript::Runner for ScriptRunner {
-    fn run(&mut self, command: &goldenscript::Command) -> CommandResult {
-        let holder = command.prefix.as_deref().unwrap_or("nobody");
+    type Command = goldenscript::Command;
+
+    fn run(&mut self, command: &Self::Command, context: &Context) -> CommandResult {
+        let holder = context.prefix.as_deref().unwrap_or("nobody");
         let mut args = command.consume_args();
         let output = match command.name.as_str() {
             // Log entries.
@@ -71,7 +74,7 @@ impl goldenscript::Runner for ScriptRunner {
             "withdraw" => self.withdraw(&mut args)?,
             "waited-out" => self.waited_out(),
             "promote" => {
-                let resource = resource(&args.next_pos().ok_or("which resource?")?.value);
+                let resource = resource(args.next_pos().ok_or("which resource?")?);
                 self.entry(&Command::Promote(Promote {
                     resource,
                     stamped_at_ms: STAMP_MS,
@@ -90,7 +93,7 @@ impl goldenscript::Runner for ScriptRunner {
             }
             "pass" => {
                 self.fixture
-                    .advance_ms(args.lookup_parse("ms")?.ok_or("ms=?")?);
+                    .advance_ms(keyed(&mut args, "ms")?.ok_or("ms=?")?);
                 String::new()
             }
             "restart" => {
@@ -119,7 +122,7 @@ impl goldenscript::Runner for ScriptRunner {
             "known-ids" => self.fixture.machine().request_ids_len().to_string(),
             other => return Err(format!("no such command: {other}").into()),
         };
-        args.reject_rest()?;
+        args.reject_next()?;
         Ok(output)
     }
 }
@@ -127,47 +130,38 @@ impl goldenscript::Runner for ScriptRunner {
 fn bounds(args: &mut ArgumentConsumer<'_>) -> Result<Bounds, Box<dyn Error>> {
     let defaults = Bounds::default();
     Ok(Bounds {
-        settled_ids_max: args
-            .lookup_parse("ids")?
-            .unwrap_or(defaults.settled_ids_max),
-        live_grants_max: args
-            .lookup_parse("grants")?
-            .unwrap_or(defaults.live_grants_max),
-        grants_bytes_max: args
-            .lookup_parse("grants-bytes")?
-            .unwrap_or(defaults.grants_bytes_max),
-        grants_per_holder_max: args
-            .lookup_parse("holder")?
-            .unwrap_or(defaults.grants_per_holder_max),
-        waiters_max: args
-            .lookup_parse("waiters")?
-            .unwrap_or(defaults.waiters_max),
-        waiters_per_resource_max: args
-            .lookup_parse("queue")?
+        settled_ids_max: keyed(args, "ids")?.unwrap_or(defaults.settled_ids_max),
+        live_grants_max: keyed(args, "grants")?.unwrap_or(defaults.live_grants_max),
+        grants_bytes_max: keyed(args, "grants-bytes")?.unwrap_or(defaults.grants_bytes_max),
+        grants_per_holder_max: keyed(args, "holder")?.unwrap_or(defaults.grants_per_holder_max),
+        waiters_max: keyed(args, "waiters")?.unwrap_or(defaults.waiters_max),
+        waiters_per_resource_max: keyed(args, "queue")?
             .unwrap_or(defaults.waiters_per_resource_max),
-        marks_max: args.lookup_parse("marks")?.unwrap_or(defaults.marks_max),
-        marks_bytes_max: args
-            .lookup_parse("marks-bytes")?
-            .unwrap_or(defaults.marks_bytes_max),
+        marks_max: keyed(args, "marks")?.unwrap_or(defaults.marks_max),
+        marks_bytes_max: keyed(args, "marks-bytes")?.unwrap_or(defaults.marks_bytes_max),
     })
 }
 
 fn position<T>(args: &mut ArgumentConsumer<'_>) -> Result<T, Box<dyn Error>>
 where
-    T: std::str::FromStr,
+    T: FromStr,
     T::Err: Error + 'static,
 {
-    let value = &args.next_pos().ok_or("an argument is missing")?.value;
+    let value = args.next_pos().ok_or("an argument is missing")?;
     Ok(value.parse::<T>()?)
+}
+
+fn keyed<T: FromStr>(args: &mut ArgumentConsumer<'_>, key: &str) -> Result<Option<T>, T::Err> {
+    args.take_key(key).map(str::parse).transpose()
 }
 
 fn revoke(args: &mut ArgumentConsumer<'_>) -> Result<Revoke, Box<dyn Error>> {
     Ok(Revoke {
-        resource: resource(&args.next_pos().ok_or("which resource?")?.value),
+        resource: resource(args.next_pos().ok_or("which resource?")?),
         token: position(args)?,
         revocation: Revocation {
-            reason: args.lookup_parse("reason")?,
-            operator: args.lookup_parse("operator")?,
+            reason: keyed(args, "reason")?,
+            operator: keyed(args, "operator")?,
         },
         stamped_at_ms: STAMP_MS,
     })
@@ -186,20 +180,20 @@ impl ScriptRunner {
     fn acquire(&mut self, holder: &str, args: &mut ArgumentConsumer<'_>) -> CommandResult {
         self.ids += 1;
         let generated = format!("generated {}", self.ids);
-        let name = &args.next_pos().ok_or("which resource?")?.value;
-        let id = args.lookup("id").map_or(generated, |id| id.value.clone());
-        let other_cluster = args.lookup("cluster").is_some();
+        let name = args.next_pos().ok_or("which resource?")?;
+        let id = args.take_key("id").map_or(generated, str::to_owned);
+        let other_cluster = args.take_key("cluster").is_some();
         let asked_at_cluster = if other_cluster {
             ClusterId::new(7)
         } else {
             cluster()
         };
-        let asked_at = args.lookup_parse("asked")?;
+        let asked_at = keyed(args, "asked")?;
         let mut request = acquire(name, holder, &id);
         self.keys.insert(id, request.request);
-        request.ttl = Ttl::from_ms(args.lookup_parse("ttl")?.unwrap_or(30_000))?;
-        request.attempt = args.lookup_parse("attempt")?.unwrap_or(1);
-        request.wait_ms = args.lookup_parse("wait")?.unwrap_or(0);
+        request.ttl = Ttl::from_ms(keyed(args, "ttl")?.unwrap_or(30_000))?;
+        request.attempt = keyed(args, "attempt")?.unwrap_or(1);
+        request.wait_ms = keyed(args, "wait")?.unwrap_or(0);
         request.asked_at = asked_at.map(|applied| AskedAt {
             cluster: asked_at_cluster,
             applied,
@@ -208,11 +202,11 @@ impl ScriptRunner {
     }
 
     fn renew(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let ttl = args.lookup_parse("ttl")?.map(Ttl::from_ms).transpose()?;
+        let ttl = keyed(args, "ttl")?.map(Ttl::from_ms).transpose()?;
         let mut renewals = Vec::new();
-        for argument in args.rest_pos() {
+        while let Some(argument) = args.next_pos() {
             renewals.push(Renewal {
-                token: argument.value.parse()?,
+                token: argument.parse()?,
                 ttl,
             });
         }
@@ -224,11 +218,11 @@ impl ScriptRunner {
 
     /// Expires the given leases, or all overdue ones.
     fn expire(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let renewals = args.lookup_parse("renewals")?.unwrap_or(0);
+        let renewals = keyed(args, "renewals")?.unwrap_or(0);
         let mut leases = Vec::new();
-        for argument in args.rest_pos() {
+        while let Some(argument) = args.next_pos() {
             leases.push(DueLease {
-                token: argument.value.parse()?,
+                token: argument.parse()?,
                 renewals,
             });
         }
@@ -244,7 +238,7 @@ impl ScriptRunner {
     fn finish(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
         let renewal = Renewal {
             token: position(args)?,
-            ttl: args.lookup_parse("ttl")?.map(Ttl::from_ms).transpose()?,
+            ttl: keyed(args, "ttl")?.map(Ttl::from_ms).transpose()?,
         };
         Ok(self.entry(&Command::Finish(Finish {
             renewal,
@@ -260,8 +254,8 @@ impl ScriptRunner {
     }
 
     fn raise_floor(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let above = args.lookup_parse("above")?.ok_or("above=?")?;
-        let stamped_at_us = args.lookup_parse("clock")?.ok_or("clock=?")?;
+        let above = keyed(args, "above")?.ok_or("above=?")?;
+        let stamped_at_us = keyed(args, "clock")?.ok_or("clock=?")?;
         Ok(self.entry(&Command::RaiseFloor(RaiseFloor {
             above,
             stamped_at_us,
@@ -269,17 +263,17 @@ impl ScriptRunner {
     }
 
     fn admit(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let resource = resource(&args.next_pos().ok_or("which resource?")?.value);
+        let resource = resource(args.next_pos().ok_or("which resource?")?);
         Ok(self.entry(&Command::Admit(Admit {
             resource,
             token: position(args)?,
-            once: args.lookup_parse("once")?.unwrap_or(false),
+            once: keyed(args, "once")?.unwrap_or(false),
             stamped_at_ms: STAMP_MS,
         })))
     }
 
     fn high_water(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let name = resource(&args.next_pos().ok_or("which resource?")?.value);
+        let name = resource(args.next_pos().ok_or("which resource?")?);
         Ok(match self.fixture.machine().high_water(&name) {
             None => "no mark".to_owned(),
             Some(mark) => mark.to_string(),
@@ -288,9 +282,8 @@ impl ScriptRunner {
 
     fn members(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
         let mut members = Vec::new();
-        for member in args.rest_key() {
-            let id = member.key.as_deref().unwrap_or_default().parse()?;
-            members.push((id, InstanceId::new(member.value.parse()?)));
+        while let Some((id, instance)) = args.next_key() {
+            members.push((id.parse()?, InstanceId::new(instance.parse()?)));
         }
         self.fixture.at.index += 1;
         self.fixture
@@ -303,7 +296,7 @@ impl ScriptRunner {
     }
 
     fn inspect(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let name = resource(&args.next_pos().ok_or("which resource?")?.value);
+        let name = resource(args.next_pos().ok_or("which resource?")?);
         Ok(
             match self.fixture.replica.live_grant(&name, self.fixture.now) {
                 None => "free".to_owned(),
@@ -320,11 +313,9 @@ impl ScriptRunner {
     }
 
     fn list(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let prefix = args
-            .lookup("prefix")
-            .map_or("", |prefix| prefix.value.as_str());
-        let after = args.lookup("after").map(|after| after.value.as_str());
-        let limit = args.lookup_parse("limit")?.unwrap_or(100);
+        let prefix = args.take_key("prefix").unwrap_or_default();
+        let after = args.take_key("after");
+        let limit = keyed(args, "limit")?.unwrap_or(100);
         let page = self.fixture.machine().list(prefix, after, limit);
         let more = page.more.then(|| "and more".to_owned());
         Ok(lines(
@@ -337,21 +328,21 @@ impl ScriptRunner {
 
     /// Withdraws the given requests. `how=` defaults to `withdrawn`.
     fn withdraw(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let how = match args.lookup("how").map(|how| how.value.as_str()) {
+        let how = match args.take_key("how") {
             None | Some("withdrawn") => LeftHow::Withdrawn,
             Some("detached") => LeftHow::Detached,
             Some("waited_out") => LeftHow::WaitedOut,
             Some("superseded") => LeftHow::Superseded,
             Some(other) => return Err(format!("unknown reason: {other}").into()),
         };
-        let attempt = args.lookup_parse("attempt")?.unwrap_or(1);
-        let of = args.lookup("of").map(|of| of.value.clone());
+        let attempt = keyed(args, "attempt")?.unwrap_or(1);
+        let of = args.take_key("of");
         let mut withdrawals = Vec::new();
-        for argument in args.rest_pos() {
-            let request = match (self.keys.get(&argument.value), &of) {
+        while let Some(argument) = args.next_pos() {
+            let request = match (self.keys.get(argument), of) {
                 (_, Some(of)) => {
                     let (who, what) = of.split_once('/').ok_or("of=holder/resource")?;
-                    key(&argument.value, &resource(what), &holder(who))
+                    key(argument, &resource(what), &holder(who))
                 }
                 (Some(key), None) => *key,
                 (None, None) => return Err("whose? say of=holder/resource".into()),
@@ -380,7 +371,7 @@ impl ScriptRunner {
     }
 
     fn queue(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let name = resource(&args.next_pos().ok_or("which resource?")?.value);
+        let name = resource(args.next_pos().ok_or("which resource?")?);
         let machine = self.fixture.machine();
         let waiters: Vec<_> = machine.waiters(&name).map(waiter_text).collect();
         assert_eq!(waiters.len(), machine.queue_len(&name) as usize);
@@ -392,7 +383,7 @@ impl ScriptRunner {
     }
 
     fn request_status(&mut self, args: &mut ArgumentConsumer<'_>) -> CommandResult {
-        let id = &args.next_pos().ok_or("which request?")?.value;
+        let id = args.next_pos().ok_or("which request?")?;
         let key = self.keys.get(id).ok_or("no such request")?;
         Ok(status_text(&self.fixture.machine().request_status(key)))
     }

@@ -191,7 +191,9 @@ impl Files {
     /// The value of a metric. `name` includes its labels.
     pub(crate) async fn metric(&self, nodes: &Nodes, n: usize, name: &str) -> Option<f64> {
         let ca = Certificate::from_pem(&fs::read(self.path("ca.pem")).unwrap()).unwrap();
-        let tls = TlsConfig::builder().root_certs(RootCerts::new_with_certs(&[ca]));
+        let tls = TlsConfig::builder()
+            .unversioned_rustls_crypto_provider(fencepost_tls::provider())
+            .root_certs(RootCerts::new_with_certs(&[ca]));
         let config = Agent::config_builder()
             .tls_config(tls.build())
             .proxy(None)

@@ -1,6 +1,6 @@
 //! Random faults. They begin at random times, and mostly overlap.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use fencepost::Client;
 use fencepost_testing::rng::Rng;
@@ -405,7 +405,7 @@ pub(crate) async fn throttle(
     host: Host,
     pause: Duration,
     period: Duration,
-) -> Infallible {
+) -> ! {
     loop {
         let paused = control.impose([Condition::Paused(host)]);
         sleep(pause).await;

@@ -3,7 +3,7 @@
 //! An old node only offers a lower level. It could still apply all entries, so [`levels`](crate::levels) checks that it never
 //! has to.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use fencepost_issuer::Level;
 use fencepost_testing::history::{Timestamp, calls::CallFailure, recorder::Recorder};
@@ -60,7 +60,7 @@ impl Nemesis {
         mut self,
         recorder: &Recorder,
         record: &mut UpgradeRecord,
-    ) -> Infallible {
+    ) -> ! {
         let nodes = node_clients(&self.control);
         // A cluster without a floor counts as new, and needs no operator.
         while !self

@@ -1,7 +1,6 @@
 //! Waits in the queue of a resource. Prints the position on a terminal, leaves the queue on a signal, and finds the
 //! holder if the wait was in vain.
 
-use std::convert::Infallible;
 use std::io::{self, IsTerminal, Write};
 use std::pin::pin;
 use std::sync::OnceLock;
@@ -55,7 +54,7 @@ impl QueuedAcquire<'_> {
         let mut end_of_wait = pin!(async {
             tokio::time::sleep(self.wait.max(LEADER_SEARCH_TIME)).await;
             resends_at_end.get_or_init(|| client.resends());
-            std::future::pending::<Infallible>().await
+            std::future::pending::<!>().await
         });
         loop {
             let exit_code = tokio::select! {
@@ -73,10 +72,10 @@ impl QueuedAcquire<'_> {
                         outcome => return Ok(outcome),
                     }
                 }
-                never = &mut end_of_wait => match never {},
+                never = &mut end_of_wait => never,
                 code = stop.recv() => code,
                 never = print_position(self.caller, std::slice::from_ref(self.resource), self.holder), if !self.quiet => {
-                    match never {}
+                    never
                 }
             };
             // Dropping the future withdraws the request in the background.
@@ -121,9 +120,9 @@ pub(crate) async fn print_position(
     caller: &Caller,
     resources: &[ResourceName],
     holder: &Holder,
-) -> Infallible {
+) -> ! {
     if !is_interactive(caller) {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     }
     let mut last = None;
     loop {
@@ -153,7 +152,7 @@ pub(crate) async fn print_position(
 }
 
 /// Prints once who has the slots of the semaphore `name`, if a person reads the messages.
-pub(crate) async fn print_slot_holders(caller: &Caller, name: &ResourceName) -> Infallible {
+pub(crate) async fn print_slot_holders(caller: &Caller, name: &ResourceName) -> ! {
     while is_interactive(caller) {
         tokio::time::sleep(POLL_INTERVAL).await;
         let grants = find_slot_holders(caller, name).await;
@@ -171,11 +170,7 @@ pub(crate) async fn print_slot_holders(caller: &Caller, name: &ResourceName) -> 
 
 /// Prints which holders of the shared lock `name` are ahead of a caller of `side`, whenever this changes, if a person
 /// reads the messages.
-pub(crate) async fn print_holders_ahead(
-    caller: &Caller,
-    name: &ResourceName,
-    side: Side,
-) -> Infallible {
+pub(crate) async fn print_holders_ahead(caller: &Caller, name: &ResourceName, side: Side) -> ! {
     let mut progress = console::ProgressLine::default();
     while is_interactive(caller) {
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -46,7 +46,10 @@ pub(crate) fn is_learner(address: SocketAddr, has_tls: bool) -> Result<bool, ure
 
 fn agent() -> Agent {
     // The request stays on this machine and has no secret. The certificate need not name the local address.
-    let tls = TlsConfig::builder().disable_verification(true).build();
+    let tls = TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(fencepost_tls::provider())
+        .disable_verification(true)
+        .build();
     let config = Agent::config_builder()
         .http_status_as_error(false)
         .proxy(None)

@@ -9,7 +9,6 @@
 //!
 //! [`member_lists`]: crate::routing::member_lists
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -170,19 +169,19 @@ impl ClientState {
     }
 
     /// Keeps the members current while the client has leases, whose renewals may be hours apart.
-    pub(crate) async fn follow_members(self: &Arc<Self>) -> Infallible {
+    pub(crate) async fn follow_members(self: &Arc<Self>) -> ! {
         self.refresh_members_every(MEMBERS_INTERVAL).await
     }
 
     /// The same while a call waits in a queue.
-    pub(crate) async fn follow_members_closely(self: &Arc<Self>) -> Infallible {
+    pub(crate) async fn follow_members_closely(self: &Arc<Self>) -> ! {
         // Most waits end before this, and need no lock.
         sleep(MEMBERS_INTERVAL_MIN).await;
         let _polling = self.member_reads.polling.lock().await;
         self.refresh_members_every(MEMBERS_INTERVAL_MIN).await
     }
 
-    async fn refresh_members_every(self: &Arc<Self>, interval: Duration) -> Infallible {
+    async fn refresh_members_every(self: &Arc<Self>, interval: Duration) -> ! {
         loop {
             self.refresh_members(interval, self.clock.now());
             sleep(interval).await;

@@ -105,7 +105,7 @@ impl ClientState {
         let response = tokio::select! {
             biased;
             response = self.send_timed::<M>(address, request, timer, limit) => response,
-            never = self.follow_members_closely(), if may_wait => match never {},
+            never = self.follow_members_closely(), if may_wait => never,
         };
         attempts.is_in_flight = false;
         match &response {

@@ -228,7 +228,7 @@ impl Hold {
         let result = tokio::select! {
             biased;
             result = self.acquire_until_held() => result,
-            never = pending.report_outages(&self.client) => match never {},
+            never = pending.report_outages(&self.client) => never,
         };
         match &result {
             Ok(lock) => pending.acquired(lock),

@@ -1,6 +1,5 @@
 //! Reports whether a hold gets its lock.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,9 +74,9 @@ impl<'a> PendingHold<'a> {
 
     /// Reports each timeout in which the cluster does not answer, for a hold that goes on waiting. Its own call cannot tell:
     /// it gets no response in the queue either.
-    pub(super) async fn report_outages(&self, client: &Client) -> Infallible {
+    pub(super) async fn report_outages(&self, client: &Client) -> ! {
         if self.events.is_none() {
-            return std::future::pending().await;
+            std::future::pending::<!>().await;
         }
         let mut pause = OUTAGE_CHECK_DELAY;
         loop {

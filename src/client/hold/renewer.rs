@@ -101,7 +101,7 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
                 continue;
             }
             Some(completed) = calls.join_next() => completed,
-            never = &mut members => match never {},
+            never = &mut members => never,
         };
         // If a call panicked, its leases are renewed again after their resend delay.
         if let Ok((batch, outcomes)) = completed {

@@ -5,7 +5,6 @@
 //! free slots to the callers ahead of it, one for each. The others are its spare slots.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -251,11 +250,11 @@ impl SlotSearch {
             let turn = self.wait_for_turn().await;
             self.is_first.store(turn.is_ok(), Ordering::Relaxed);
             let _ = sender.send(turn);
-            std::future::pending::<Infallible>().await
+            std::future::pending::<!>().await
         };
         let slot = tokio::select! {
             biased;
-            never = request => match never {},
+            never = request => never,
             slot = self.poll(caller, turn) => slot?,
         };
         // A short lease may have ended meanwhile.

@@ -1,7 +1,6 @@
 //! Applies changes of the access file, with the reloader that certificates use too.
 
 use std::{
-    convert::Infallible,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -21,7 +20,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 impl AccessControl {
     /// Applies each change of the file, until the future is dropped. If the new contents have a mistake, the
     /// old rules stay.
-    pub async fn reload(self) -> Infallible {
+    pub async fn reload(self) -> ! {
         self.log_warnings();
         loop {
             let (is_reading, reads) = watch::channel(false);

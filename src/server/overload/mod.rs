@@ -51,7 +51,6 @@ mod suspensions;
 mod ticks;
 
 use std::{
-    convert::Infallible,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -114,7 +113,7 @@ impl OverloadDetector {
 
     /// Runs the timer, and takes a sample at the first tick after each [`PERIOD`]. The next period begins only then, so a
     /// pause of many seconds yields one sample.
-    pub(crate) async fn measure(self, pauses: Counter) -> Infallible {
+    pub(crate) async fn measure(self, pauses: Counter) -> ! {
         let suspensions = Suspensions::start();
         let (mut ticks, mut samples) = (LateTicks::default(), OverloadSamples::default());
         let mut gaps = clock::GapDetector::new(clock::now(), PAUSED_AFTER);

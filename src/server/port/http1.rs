@@ -1,6 +1,6 @@
 //! HTTP/1 with one response for each connection, so that callers cannot pile up responses.
 
-use std::{convert::Infallible, future::poll_fn, io, time::Duration};
+use std::{future::poll_fn, io, time::Duration};
 
 use fencepost_tls::PortTls;
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
@@ -29,7 +29,7 @@ pub(crate) async fn serve_once(
     listener: Listener,
     connection_limit: ConnectionLimit,
     routes: impl Into<Routes>,
-) -> Infallible {
+) -> ! {
     let routes = routes.into().prepare();
     loop {
         let connection = connection_limit

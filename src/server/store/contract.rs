@@ -204,7 +204,6 @@ impl std::fmt::Debug for SnapshotReader {
 }
 
 /// Creates a completion and a receiver that waits for it.
-#[must_use]
 pub fn completion() -> (Completion, CompletionReceiver) {
     let (sender, receiver) = oneshot::channel();
     // The send fails if the receiver was dropped, which is not an error.

@@ -239,8 +239,8 @@ fn encode(sequence: u64, instance: InstanceId, durable: &DurableState) -> [u8; S
     bytes[..4].copy_from_slice(MAGIC);
     bytes[4] = FORMAT;
     bytes[5] = flags;
-    for (slot, number) in bytes[8..72].chunks_exact_mut(8).zip(numbers) {
-        slot.copy_from_slice(&number.to_le_bytes());
+    for (slot, number) in bytes[8..72].as_chunks_mut().0.iter_mut().zip(numbers) {
+        *slot = number.to_le_bytes();
     }
     bytes[72..88].copy_from_slice(&instance.to_bytes());
     let crc = crc32c::crc32c(&bytes[..88]);
@@ -256,8 +256,8 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> Option<Slot> {
         return None;
     }
     let mut numbers = [0; 8];
-    for (number, slot) in numbers.iter_mut().zip(bytes[8..72].chunks_exact(8)) {
-        *number = u64::from_le_bytes(slot.try_into().ok()?);
+    for (number, slot) in numbers.iter_mut().zip(bytes[8..72].as_chunks().0) {
+        *number = u64::from_le_bytes(*slot);
     }
     let [
         sequence,

@@ -1,6 +1,6 @@
 //! The HTTP port: `/metrics` for Prometheus, `/healthz` and `/readyz` for health checks.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -41,7 +41,7 @@ pub(crate) async fn serve(
     listener: Listener,
     connection_limit: ConnectionLimit,
     probe: Arc<dyn ProbeHandler>,
-) -> Infallible {
+) -> ! {
     let router = Router::new()
         .route("/metrics", get(metrics))
         .route("/healthz", get(healthz))

@@ -377,7 +377,10 @@ fn secured_session(limits: &str) -> Session {
 
 fn secured_metrics(session: &Session) -> String {
     let ca = Certificate::from_pem(&fs::read(session.shell.path("ca.pem")).unwrap()).unwrap();
-    let tls = TlsConfig::builder().root_certs([ca].into()).build();
+    let tls = TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(fencepost_tls::provider())
+        .root_certs([ca].into())
+        .build();
     let config = ureq::Agent::config_builder().proxy(None).tls_config(tls);
     let url = format!(
         "https://{}/metrics",

@@ -189,7 +189,7 @@ async fn two_resources_in_opposite_orders_end_in_an_error_that_may_be_retried<DB
             let both_have_one = Arc::clone(&both_have_one);
             transactions.spawn(async move {
                 let mut retries = 0;
-                let mut meet = Some(&*both_have_one).filter(|_| !DB::ONE_WRITER);
+                let mut meet = (!DB::ONE_WRITER).then_some(&*both_have_one);
                 while let Err(error) =
                     fenced_by_both(&guard, &mut connection, level, order, value, meet.take()).await
                 {

@@ -110,7 +110,9 @@ async fn a_caller_with_an_access_token_needs_only_http1_and_tls() {
     );
     let nodes = files.start_nodes(1).await;
     let ca = Certificate::from_pem(&fs::read(files.path("ca.pem")).unwrap()).unwrap();
-    let tls = TlsConfig::builder().root_certs(RootCerts::new_with_certs(&[ca]));
+    let tls = TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(fencepost_tls::provider())
+        .root_certs(RootCerts::new_with_certs(&[ca]));
     let config = Agent::config_builder().tls_config(tls.build()).proxy(None);
     let config = config
         .http_status_as_error(false)

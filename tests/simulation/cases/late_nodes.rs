@@ -36,7 +36,7 @@ async fn while_late<T>(script: &Script, hosts: &[u8], work: impl Future<Output =
 /// Runs `work` while this node stops for 55 ms twice a second, as beside a noisy neighbour.
 async fn while_stalling<T>(script: &Script, host: u8, work: impl Future<Output = T>) -> T {
     tokio::select! {
-        never = throttle(&script.control, host, ms(55), ms(500)) => match never {},
+        never = throttle(&script.control, host, ms(55), ms(500)) => never,
         result = work => result,
     }
 }

@@ -127,7 +127,6 @@ async fn one_dead_peer_does_not_flood_the_logs() {
     cluster.wait_until_ready().await;
 }
 
-/// The log lines for each change that docs/monitoring.md lists under "Logs".
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_lost_connection_logs_one_warning() {
     let silent = "a node does not answer the leader";

@@ -55,7 +55,7 @@ async fn grow_the_log(client: &Arc<Client>) {
 /// Acquires one resource after the other and reports the longest time between two grants.
 async fn acquire_repeatedly(client: Arc<Client>, longest: watch::Sender<Duration>) {
     let mut last = Instant::now();
-    for number in 0.. {
+    for number in 0..u64::MAX {
         acquire(&client, &format!("asked-{number}")).await;
         let pause = last.elapsed();
         last = Instant::now();

@@ -173,7 +173,7 @@ async fn a_slow_follower_receives_a_snapshot_while_newer_ones_become_due() {
     let (leader, follower) = (&cluster.nodes[&leader], &cluster.nodes[&3]);
     let raft = leader.raft.clone();
     let writing = tokio::spawn(async move {
-        for n in 0.. {
+        for n in 0..u64::MAX {
             let command = acquire(&format!("meanwhile-{n}"), "a");
             token(&raft.propose(&command, deadline_in_10s()).await.unwrap());
             // The rate of the writer.

@@ -40,7 +40,7 @@ async fn withdrawals_without_effect_take_no_capacity_from_grants() {
     for caller in 0..200_u32 {
         let mut issuer = nodes.issuer(0);
         flood.spawn(async move {
-            for number in 0_u64.. {
+            for number in 0..u64::MAX {
                 let id = [&caller.to_be_bytes()[..], &number.to_be_bytes()].concat();
                 // Most of them are refused. What matters is that they arrive.
                 let _ = issuer.withdraw(withdraw("r", "nobody", id)).await;

@@ -9,7 +9,7 @@ declare -rA debian_architecture=([x86_64]=amd64 [aarch64]=arm64)
 readonly oldest_glibc=2.17
 # Zig decides the oldest macOS. The rehearsal compares it with this one, which the wheel names.
 readonly macos_target=aarch64-apple-darwin oldest_macos=13.0
-readonly rust_version=1.94.0 zigbuild_version=0.23.4 zig_version=0.15.2
+readonly rust_version=1.100.1 zigbuild_version=0.23.4 zig_version=0.15.2
 readonly tools="${XDG_CACHE_HOME:-$HOME/.cache}/fencepost-ci"
 
 fail() {

@@ -43,6 +43,7 @@ impl MetricsPorts {
             .max_idle_connections(0)
             .tls_config(
                 TlsConfig::builder()
+                    .unversioned_rustls_crypto_provider(fencepost_tls::provider())
                     .root_certs(RootCerts::from(roots))
                     .build(),
             )

@@ -62,8 +62,3 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
         Command::Show(args) => show::run(args, now),
     }
 }
-
-#[allow(deprecated, reason = "ring needs no CMake: see ADR 14")]
-fn provider() -> rustls::crypto::CryptoProvider {
-    rustls::crypto::ring::default_provider()
-}

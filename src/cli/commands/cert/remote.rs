@@ -31,10 +31,10 @@ pub(super) fn read_certificates(address: &str) -> Result<Vec<CertificateDer<'sta
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
     let recorder = Arc::new(Recorder {
-        provider: super::provider(),
+        provider: fencepost_tls::provider(),
         received: Mutex::default(),
     });
-    let provider = Arc::new(recorder.provider.clone());
+    let provider = Arc::clone(&recorder.provider);
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .map_err(|error| error.to_string())?
@@ -75,7 +75,7 @@ fn connect(address: &str) -> std::io::Result<TcpStream> {
 /// verified.
 #[derive(Debug)]
 struct Recorder {
-    provider: CryptoProvider,
+    provider: Arc<CryptoProvider>,
     received: Mutex<Vec<CertificateDer<'static>>>,
 }
 

@@ -334,7 +334,9 @@ fn verify(
         .map(anchor_from_trusted_cert);
     let anchors: Vec<TrustAnchor<'_>> = anchors.filter_map(Result::ok).collect();
     let verified = certificate.verify_for_usage(
-        super::provider().signature_verification_algorithms.all,
+        fencepost_tls::provider()
+            .signature_verification_algorithms
+            .all,
         &anchors,
         &chain[1..],
         at,

@@ -47,12 +47,12 @@ impl NodeProcesses {
             )
         })?;
         let nodes = (1..)
-            .zip(free.chunks_exact(3))
-            .map(|(id, addresses)| NodeProcess {
+            .zip(free.as_chunks().0)
+            .map(|(id, &[client, peer, http])| NodeProcess {
                 id,
-                client: addresses[0],
-                peer: addresses[1],
-                http: addresses[2],
+                client,
+                peer,
+                http,
                 process: None,
             });
         Ok(Self {

@@ -241,12 +241,12 @@ fn choose_addresses(
     let free = ports::free(nodes * 3, std::process::id())
         .ok_or_else(|| Failure::new(ADDRESS_IN_USE, "no free ports were found on 127.0.0.1"))?;
     let members = (1..)
-        .zip(free.chunks_exact(3))
-        .map(|(id, addresses)| MemberAddresses {
+        .zip(free.as_chunks().0)
+        .map(|(id, &[client, peer, http])| MemberAddresses {
             id,
-            client: addresses[0],
-            peer: addresses[1],
-            http: addresses[2],
+            client,
+            peer,
+            http,
         });
     Ok((members.collect(), true))
 }

@@ -303,7 +303,7 @@ pub(crate) fn run(mut args: Args, connection: &connection::Options) -> exit::Com
         Err(failure)
             if signals.is_interrupted && failure.code() == signals::exit_code(Signal::INT) =>
         {
-            exit::report(Err(failure.clone()));
+            let _ = exit::report(Err(failure.clone()));
             signals.end_by_interrupt();
             Err(failure.without_message())
         }
@@ -348,7 +348,7 @@ async fn hold(
         biased;
         signal = signals.recv_terminating() => Err(signal),
         acquired = request::acquire(&args, &caller) => Ok(acquired),
-        never = nesting::warn_if_blocked(&args, &caller) => match never {},
+        never = nesting::warn_if_blocked(&args, &caller) => never,
     };
     let locks = match result {
         Ok(acquired) => match acquired? {

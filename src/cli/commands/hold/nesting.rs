@@ -1,7 +1,5 @@
 //! Warns if a nested `hold` waits for an enclosing one, which keeps its lock until the nested one has ended.
 
-use std::convert::Infallible;
-
 use fencepost::{Error, LiveGrant};
 use fencepost_core::resource::ResourceName;
 
@@ -12,7 +10,7 @@ use crate::session::{outer_hold, queue};
 use crate::text::shell::quote;
 
 /// The wait goes on, because the outer `hold` may have started this one as a daemon.
-pub(super) async fn warn_if_blocked(args: &Args, caller: &Caller) -> Infallible {
+pub(super) async fn warn_if_blocked(args: &Args, caller: &Caller) -> ! {
     if args.wait.is_some_and(|wait| !wait.is_zero()) {
         for name in &args.resources {
             // The request itself reports a failure of the cluster.

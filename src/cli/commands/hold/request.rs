@@ -38,15 +38,15 @@ pub(super) async fn acquire(
     let result = match (args.shared_lock(), args.semaphore()) {
         (Some((name, side)), _) => tokio::select! {
             result = shared_lock::acquire(name, side, args, &caller.client) => result,
-            never = queue::print_holders_ahead(caller, name, side), if args.wait.is_some() => match never {},
+            never = queue::print_holders_ahead(caller, name, side), if args.wait.is_some() => never,
         },
         (None, Some((name, slots))) => tokio::select! {
             result = acquire_slot(name, slots, args, &caller.client) => result,
-            never = queue::print_slot_holders(caller, name), if args.wait.is_some() => match never {},
+            never = queue::print_slot_holders(caller, name), if args.wait.is_some() => never,
         },
         (None, None) => tokio::select! {
             result = acquire_as(&holder, args, &caller.client) => result,
-            never = queue::print_position(caller, &args.resources, &holder), if args.wait.is_some() => match never {},
+            never = queue::print_position(caller, &args.resources, &holder), if args.wait.is_some() => never,
         },
     };
     if let (Some(_), Err(error)) = (args.side(), &result) {

@@ -75,7 +75,7 @@ async fn serve(args: &Args, caller: &Caller) -> exit::CommandResult {
     );
     caller.print(&human, &LinkJson { url: &url })?;
     tokio::select! {
-        never = server::serve(listener, secret, Api::new(caller.client.clone())) => match never {},
+        never = server::serve(listener, secret, Api::new(caller.client.clone())) => never,
         _ = stop.recv() => Ok(()),
     }
 }

@@ -49,7 +49,7 @@ struct Site {
     api: Api,
 }
 
-pub(super) async fn serve(listener: TcpListener, secret: Secret, api: Api) -> Infallible {
+pub(super) async fn serve(listener: TcpListener, secret: Secret, api: Api) -> ! {
     let site = Arc::new(Site { secret, api });
     let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {

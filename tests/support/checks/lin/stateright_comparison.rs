@@ -119,7 +119,7 @@ fn random_actions(rng: &mut Rng) -> Vec<TimedAction> {
             },
             7 => Action::HeldBy { token: any_token },
             8 => Action::NotLive { token: any_token },
-            _ => Action::Inspected(Some(any_token).filter(|_| rng.percent(60))),
+            _ => Action::Inspected(rng.percent(60).then_some(any_token)),
         };
         TimedAction {
             action,

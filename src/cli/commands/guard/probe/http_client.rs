@@ -49,7 +49,10 @@ impl HttpClient {
         extra_headers: Vec<Header>,
         roots: RootCerts,
     ) -> Self {
-        let tls = TlsConfig::builder().root_certs(roots).build();
+        let tls = TlsConfig::builder()
+            .unversioned_rustls_crypto_provider(fencepost_tls::provider())
+            .root_certs(roots)
+            .build();
         let slow_connections = SlowConnections::default();
         let agent = |header_case, idle_connections| {
             // A proxy could merge or drop the tested headers.

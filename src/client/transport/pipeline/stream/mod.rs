@@ -143,6 +143,7 @@ impl PipelineStream {
     }
 
     /// Queues `operation` once its class has a free slot. Returns the operation if the stream does not accept it.
+    #[expect(clippy::result_large_err, reason = "the error gives the argument back")]
     pub(super) async fn submit(
         self: &Arc<Self>,
         class: OperationClass,
