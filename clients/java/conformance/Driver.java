@@ -157,11 +157,10 @@ public final class Driver {
     List<Callable<Void>> steps = new ArrayList<>();
     for (int i = 0; i < count; i++) {
       int index = i;
-      steps.add(
-          () -> {
-            step.run(index);
-            return null;
-          });
+      steps.add(() -> {
+        step.run(index);
+        return null;
+      });
     }
     ExecutorService pool = Executors.newFixedThreadPool(threads);
     try {

@@ -236,29 +236,26 @@ class ReadmeTest {
 
   @Test
   void springBlock() throws Exception {
-    assertFenced(
-        lease -> {
-          // README: spring-block
-        });
+    assertFenced(lease -> {
+      // README: spring-block
+    });
   }
 
   @Test
   void jpa() throws Exception {
     try (EntityManager entityManager =
         context.getBean(EntityManagerFactory.class).createEntityManager()) {
-      assertFenced(
-          lease -> {
-            // README: jpa
-          });
+      assertFenced(lease -> {
+        // README: jpa
+      });
     }
   }
 
   @Test
   void jdbc() throws Exception {
-    assertFenced(
-        lease -> {
-          // README: jdbc
-        });
+    assertFenced(lease -> {
+      // README: jdbc
+    });
   }
 
   @Test
@@ -316,15 +313,13 @@ class ReadmeTest {
             .addAnnotatedClass(Row.class)
             .setProperty("jakarta.persistence.jdbc.url", database.url());
     try (SessionFactory factory = configuration.buildSessionFactory()) {
-      factory.inTransaction(
-          session -> {
-            Row row = session.find(Row.class, 1L);
-            session.doWork(
-                connection -> {
-                  // README: row
-                });
-            row.balance = 7;
-          });
+      factory.inTransaction(session -> {
+        Row row = session.find(Row.class, 1L);
+        session.doWork(connection -> {
+          // README: row
+        });
+        row.balance = 7;
+      });
     }
     assertEquals(7, database.balance());
     assertEquals(lease.token(), database.number("SELECT fencing_token FROM accounts"));

@@ -99,13 +99,12 @@ abstract class Comparison {
     List<Runnable> steps = guarded ? List.of(reads, other, blocks) : List.of(reads, blocks);
     Runnable all = () -> steps.forEach(Runnable::run);
     Runnable program = catching(choose("joined", 2) == 1 ? () -> ownTransaction(all) : all);
-    return around(
-        () -> {
-          if (!guarded) {
-            other.run();
-          }
-          program.run();
-        });
+    return around(() -> {
+      if (!guarded) {
+        other.run();
+      }
+      program.run();
+    });
   }
 
   private Runnable block(boolean guarded, int depth) {

@@ -94,19 +94,17 @@ final class Customers implements AutoCloseable {
   }
 
   void reset() {
-    commit(
-        session -> {
-          for (String table : TABLES) {
-            session.doWork(connection -> Database.execute(connection, "DELETE FROM " + table));
-          }
-          for (long id = 0; id < 2; id++) {
-            var customer = new Customer();
-            customer.id = id;
-            customer.invoices.addAll(
-                List.of(customer.invoice(id, 0), customer.invoice(id + 2, -1)));
-            session.persist(customer);
-          }
-        });
+    commit(session -> {
+      for (String table : TABLES) {
+        session.doWork(connection -> Database.execute(connection, "DELETE FROM " + table));
+      }
+      for (long id = 0; id < 2; id++) {
+        var customer = new Customer();
+        customer.id = id;
+        customer.invoices.addAll(List.of(customer.invoice(id, 0), customer.invoice(id + 2, -1)));
+        session.persist(customer);
+      }
+    });
   }
 
   List<String> rows() {

@@ -118,11 +118,10 @@ class JpaDetachedTest {
             .addAnnotatedClass(Item.class)
             .setProperty("hibernate.hbm2ddl.auto", "create-only")
             .setProperty("jakarta.persistence.jdbc.url", database.url());
-    configuration.setStatementInspector(
-        sql -> {
-          STATEMENTS.add(sql);
-          return sql;
-        });
+    configuration.setStatementInspector(sql -> {
+      STATEMENTS.add(sql);
+      return sql;
+    });
     factory = configuration.buildSessionFactory();
   }
 
@@ -144,13 +143,12 @@ class JpaDetachedTest {
   }
 
   private Wallet load(boolean readOnly) {
-    return factory.fromSession(
-        session -> {
-          session.setDefaultReadOnly(readOnly);
-          Wallet wallet = session.find(Wallet.class, created.id);
-          List.of(wallet.children, wallet.notes, wallet.tags).forEach(Hibernate::initialize);
-          return wallet;
-        });
+    return factory.fromSession(session -> {
+      session.setDefaultReadOnly(readOnly);
+      Wallet wallet = session.find(Wallet.class, created.id);
+      List.of(wallet.children, wallet.notes, wallet.tags).forEach(Hibernate::initialize);
+      return wallet;
+    });
   }
 
   private static void fenced(Consumer<Session> block) {
@@ -271,11 +269,10 @@ class JpaDetachedTest {
     assertThrows(
         TransactionMisuseException.class,
         () ->
-            factory.inTransaction(
-                session -> {
-                  new JpaGuard().raiseMark(session, token(5));
-                  session.merge(old);
-                }));
+            factory.inTransaction(session -> {
+              new JpaGuard().raiseMark(session, token(5));
+              session.merge(old);
+            }));
     assertEquals(10, load(false).balance);
   }
 
@@ -302,18 +299,17 @@ class JpaDetachedTest {
   void savesAnUnchangedRowAndAnEntityFromInsideTheBlock() {
     save(load(false));
     otherHolder(wallet -> wallet.balance += 10);
-    fenced(
-        session -> {
-          Wallet wallet = session.find(Wallet.class, created.id);
-          wallet.balance += 1;
-          session.merge(wallet);
-          session.flush();
-          session.clear();
-          wallet.balance += 1;
-          session.merge(wallet);
-          wallet.balance += 1;
-          session.merge(wallet);
-        });
+    fenced(session -> {
+      Wallet wallet = session.find(Wallet.class, created.id);
+      wallet.balance += 1;
+      session.merge(wallet);
+      session.flush();
+      session.clear();
+      wallet.balance += 1;
+      session.merge(wallet);
+      wallet.balance += 1;
+      session.merge(wallet);
+    });
     assertEquals(13, load(false).balance);
   }
 
@@ -355,13 +351,12 @@ class JpaDetachedTest {
   @Test
   void savesAnInstanceThatTheGuardHasReloaded() {
     Wallet wallet =
-        factory.fromSession(
-            session -> {
-              Wallet found = session.find(Wallet.class, created.id);
-              otherHolder(other -> other.balance += 10);
-              new JpaGuard().fenced(session, token(5), () -> {});
-              return found;
-            });
+        factory.fromSession(session -> {
+          Wallet found = session.find(Wallet.class, created.id);
+          otherHolder(other -> other.balance += 10);
+          new JpaGuard().fenced(session, token(5), () -> {});
+          return found;
+        });
     wallet.balance += 1;
     save(wallet);
     assertEquals(11, load(false).balance);

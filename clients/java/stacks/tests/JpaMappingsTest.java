@@ -108,17 +108,16 @@ class JpaMappingsTest {
             .setProperty("hibernate.hbm2ddl.auto", "create-only");
     List.of(Shop.class, Keeper.class, Owner.class).forEach(configuration::addAnnotatedClass);
     factory = configuration.buildSessionFactory();
-    factory.inTransaction(
-        other -> {
-          var created = new Shop();
-          var owner = new Owner();
-          owner.shop = created;
-          owner.favourite = created;
-          other.persist(created);
-          other.persist(owner);
-          created.visitors.add(owner);
-          created.debts.put(created, 1L);
-        });
+    factory.inTransaction(other -> {
+      var created = new Shop();
+      var owner = new Owner();
+      owner.shop = created;
+      owner.favourite = created;
+      other.persist(created);
+      other.persist(owner);
+      created.visitors.add(owner);
+      created.debts.put(created, 1L);
+    });
     session = factory.openSession();
     shop = session.find(Shop.class, 0L);
     assertEquals(3, shop.visitors.size() + shop.debts.size() + shop.permits.size());

@@ -60,11 +60,10 @@ class JpaTest {
             .addAnnotatedClass(Entry.class)
             .addAnnotatedClass(BalanceView.class)
             .setProperty("jakarta.persistence.jdbc.url", database.url());
-    configuration.setStatementInspector(
-        sql -> {
-          statements.add(sql);
-          return sql;
-        });
+    configuration.setStatementInspector(sql -> {
+      statements.add(sql);
+      return sql;
+    });
     factory = configuration.buildSessionFactory();
     session = factory.openSession();
   }

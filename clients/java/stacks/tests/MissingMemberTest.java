@@ -32,11 +32,10 @@ class MissingMemberTest {
     try (var stack = new MyBatis("postgresql")) {
       MyBatis.Balance balance = stack.mapper(ExecutorType.SIMPLE);
       for (int i = 0; i < 2; i++) {
-        stack.required(
-            () -> {
-              balance.get();
-              stack.guard.fenced(token(5), () -> balance.set(balance.get() + 1));
-            });
+        stack.required(() -> {
+          balance.get();
+          stack.guard.fenced(token(5), () -> balance.set(balance.get() + 1));
+        });
       }
       assertEquals(102, stack.database.balance());
     }

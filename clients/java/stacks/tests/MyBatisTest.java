@@ -28,20 +28,18 @@ class MyBatisTest {
               () -> stack.guard.raiseMark(token(5)),
               () -> new JdbcGuard().raiseMark(DataSourceUtils.getConnection(stack.pool), token(5)));
       for (Executable raise : forms) {
-        stack.required(
-            () -> {
-              long before = balance.get();
-              var deposit =
-                  new FutureTask<>(
-                      () -> {
-                        stack.database.deposit(token(5));
-                        return 10;
-                      });
-              new Thread(deposit).start();
-              long added = assertDoesNotThrow(() -> deposit.get());
-              assertDoesNotThrow(raise);
-              assertEquals(before + added, balance.get());
-            });
+        stack.required(() -> {
+          long before = balance.get();
+          var deposit =
+              new FutureTask<>(() -> {
+                stack.database.deposit(token(5));
+                return 10;
+              });
+          new Thread(deposit).start();
+          long added = assertDoesNotThrow(() -> deposit.get());
+          assertDoesNotThrow(raise);
+          assertEquals(before + added, balance.get());
+        });
       }
     }
   }
@@ -67,13 +65,12 @@ class MyBatisTest {
     try (var stack = new MyBatis("postgresql");
         var other = new MyBatis("h2")) {
       MyBatis.Balance balance = stack.mapper(ExecutorType.SIMPLE);
-      stack.required(
-          () -> {
-            assertEquals(100, balance.get());
-            assertDoesNotThrow(() -> stack.database.execute("UPDATE accounts SET balance = 110"));
-            other.required(() -> stack.guard.raiseMark(token(5)));
-            balance.set(balance.get() + 1);
-          });
+      stack.required(() -> {
+        assertEquals(100, balance.get());
+        assertDoesNotThrow(() -> stack.database.execute("UPDATE accounts SET balance = 110"));
+        other.required(() -> stack.guard.raiseMark(token(5)));
+        balance.set(balance.get() + 1);
+      });
       assertEquals(111, stack.database.balance());
     }
   }

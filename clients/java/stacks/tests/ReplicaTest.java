@@ -111,11 +111,10 @@ class ReplicaTest {
           assertEquals(CURRENT, readIn(service::readOnly, read));
         };
     guard.fenced(token(6), reads::run);
-    service.required(
-        () -> {
-          guard.raiseMark(token(7));
-          reads.run();
-        });
+    service.required(() -> {
+      guard.raiseMark(token(7));
+      reads.run();
+    });
     assertEquals(7, primary.mark());
     assertThrows(StaleTokenException.class, () -> guard.fenced(token(6), reads::run));
   }
@@ -194,11 +193,10 @@ class ReplicaTest {
   @EnumSource
   void openSessionKeepsItsConnectionToTheReplica(Routing routing) throws Exception {
     open(routing, Routed.class);
-    inView(
-        () -> {
-          assertEquals(OLD, readIn(service::readOnly, this::account).balance);
-          assertReplicaRefusesTheMark();
-        });
+    inView(() -> {
+      assertEquals(OLD, readIn(service::readOnly, this::account).balance);
+      assertReplicaRefusesTheMark();
+    });
   }
 
   @ParameterizedTest
@@ -210,13 +208,12 @@ class ReplicaTest {
         Routed.class,
         "spring.jpa.properties.hibernate.connection.handling_mode="
             + "DELAYED_ACQUISITION_AND_RELEASE_AFTER_TRANSACTION");
-    inView(
-        () -> {
-          Account account = readIn(service::readOnly, this::account);
-          // In this mode, Spring does not make the connection read-only.
-          assertEquals(routing == Routing.READ_ONLY_DATA_SOURCE ? CURRENT : OLD, account.balance);
-          guard.fenced(token(6), () -> account.add(1));
-        });
+    inView(() -> {
+      Account account = readIn(service::readOnly, this::account);
+      // In this mode, Spring does not make the connection read-only.
+      assertEquals(routing == Routing.READ_ONLY_DATA_SOURCE ? CURRENT : OLD, account.balance);
+      guard.fenced(token(6), () -> account.add(1));
+    });
     assertEquals(CURRENT + 1, primary.balance());
   }
 }

@@ -134,13 +134,12 @@ abstract class SpringCases {
   @ValueSource(strings = {"postgresql", "mariadb"})
   void newTransactionDoesNotWaitForTheSuspendedOne(String driver) throws Throwable {
     open(driver);
-    service.required(
-        () -> {
-          raiseAndWrite();
-          assertMisuse("REQUIRES_NEW", () -> service.requiresNew(this::raiseAndWrite));
-          service.requiresNew(() -> guard.raiseMark(token("other", 9)));
-          assertEquals(9, database.mark());
-        });
+    service.required(() -> {
+      raiseAndWrite();
+      assertMisuse("REQUIRES_NEW", () -> service.requiresNew(this::raiseAndWrite));
+      service.requiresNew(() -> guard.raiseMark(token("other", 9)));
+      assertEquals(9, database.mark());
+    });
     assertEquals(101, database.balance());
     service.required(() -> service.requiresNew(this::raiseAndWrite));
     assertEquals(102, database.balance());
@@ -177,11 +176,10 @@ abstract class SpringCases {
             template.executeWithoutResult(status -> raiseAndWrite());
           }
         };
-    service.required(
-        () -> {
-          TransactionSynchronizationManager.registerSynchronization(listener);
-          raiseAndWrite();
-        });
+    service.required(() -> {
+      TransactionSynchronizationManager.registerSynchronization(listener);
+      raiseAndWrite();
+    });
     assertEquals(102, database.balance());
   }
 
@@ -213,11 +211,10 @@ abstract class SpringCases {
         () -> Database.assertSavepointPrecedesMark(DataSourceUtils.getConnection(source));
     guard.fenced(token(5), check);
     guard.fenced(token(5), () -> guard.fenced(token(5), check));
-    service.required(
-        () -> {
-          guard.raiseMark(token(5));
-          check.run();
-        });
+    service.required(() -> {
+      guard.raiseMark(token(5));
+      check.run();
+    });
   }
 
   /** A deadlock has the same effect as this ROLLBACK. */
@@ -245,12 +242,11 @@ abstract class SpringCases {
       assertMisuse("has failed", () -> service.required(code));
     }
     assertEquals(100, database.balance());
-    service.required(
-        () -> {
-          guard.fenced(token(5), this::write);
-          guard.fenced(token(5), this::raiseAndWrite);
-          guard.fenced(token(5), this::write);
-        });
+    service.required(() -> {
+      guard.fenced(token(5), this::write);
+      guard.fenced(token(5), this::raiseAndWrite);
+      guard.fenced(token(5), this::write);
+    });
     assertEquals(103, database.balance());
   }
 

@@ -60,13 +60,12 @@ class SpringJdbcTest extends SpringCases {
   @MethodSource("drivers")
   void savepointsAreSafeAfterTheMarkAndAroundABlock(String driver) throws Throwable {
     open(driver);
-    service.required(
-        () -> {
-          raiseAndWrite();
-          rollBackNested(this::write);
-          rollBackNested(() -> guard.fenced(token("other", 9), this::write));
-          service.nested(() -> guard.fenced(token(6), this::write));
-        });
+    service.required(() -> {
+      raiseAndWrite();
+      rollBackNested(this::write);
+      rollBackNested(() -> guard.fenced(token("other", 9), this::write));
+      service.nested(() -> guard.fenced(token(6), this::write));
+    });
     guard.fenced(token(6), () -> rollBackNested(this::write));
     assertEquals(102, database.balance());
     assertEquals(6, database.mark());

@@ -22,15 +22,14 @@ final class SpringJpaComparison extends JpaComparison {
   @Override
   List<String> around(Runnable program) throws Exception {
     Object factory = manager.getResourceFactory();
-    return super.around(
-        () -> {
-          TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(session));
-          try {
-            program.run();
-          } finally {
-            TransactionSynchronizationManager.unbindResource(factory);
-          }
-        });
+    return super.around(() -> {
+      TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(session));
+      try {
+        program.run();
+      } finally {
+        TransactionSynchronizationManager.unbindResource(factory);
+      }
+    });
   }
 
   @Override

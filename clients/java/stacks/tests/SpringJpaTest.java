@@ -102,17 +102,15 @@ class SpringJpaTest extends SpringCases {
     template.setPropagationBehavior(TransactionTemplate.PROPAGATION_NESTED);
     var hibernate = new SpringGuard(template.getTransactionManager());
     EntityManager shared = SharedEntityManagerCreator.createSharedEntityManager(factory);
-    template.executeWithoutResult(
-        outer -> {
-          Account account = shared.find(Account.class, 1L);
-          template.executeWithoutResult(
-              nested -> {
-                hibernate.fenced(token(5), () -> block.accept(account));
-                nested.setRollbackOnly();
-              });
-          assertDoesNotThrow(() -> database.deposit(token(6)));
-          rest.accept(hibernate, account);
-        });
+    template.executeWithoutResult(outer -> {
+      Account account = shared.find(Account.class, 1L);
+      template.executeWithoutResult(nested -> {
+        hibernate.fenced(token(5), () -> block.accept(account));
+        nested.setRollbackOnly();
+      });
+      assertDoesNotThrow(() -> database.deposit(token(6)));
+      rest.accept(hibernate, account);
+    });
   }
 
   @Test
@@ -134,18 +132,17 @@ class SpringJpaTest extends SpringCases {
     open("postgresql");
     var factory = context.getBean(EntityManagerFactory.class);
     EntityManager shared = SharedEntityManagerCreator.createSharedEntityManager(factory);
-    service.required(
-        () -> {
-          Account loaded = shared.find(Account.class, 1L);
-          var created = new Account();
-          created.id = 2;
-          created.balance = 20;
-          shared.persist(created);
-          guard.fenced(token("a", 5), () -> loaded.add(1));
-          guard.fenced(
-              token("b", 5),
-              () -> shared.createQuery("UPDATE Account SET balance = 2 * balance").executeUpdate());
-        });
+    service.required(() -> {
+      Account loaded = shared.find(Account.class, 1L);
+      var created = new Account();
+      created.id = 2;
+      created.balance = 20;
+      shared.persist(created);
+      guard.fenced(token("a", 5), () -> loaded.add(1));
+      guard.fenced(
+          token("b", 5),
+          () -> shared.createQuery("UPDATE Account SET balance = 2 * balance").executeUpdate());
+    });
     assertEquals(242, database.number("SELECT SUM(balance) FROM accounts"));
   }
 }

@@ -55,11 +55,10 @@ class WebTest {
           guard.fenced(sequencer, () -> {});
         }
         default ->
-            service.required(
-                () -> {
-                  guard.raiseMark(sequencer);
-                  account.balance += 1;
-                });
+            service.required(() -> {
+              guard.raiseMark(sequencer);
+              account.balance += 1;
+            });
       }
     }
   }

@@ -33,9 +33,8 @@ class SpringTest {
       MockMvcBuilders.standaloneSetup(new Controller())
           .addFilters(
               new ShallowEtagHeaderFilter(),
-              new FencingFilter(
-                  request ->
-                      UrlPathHelper.defaultInstance.getPathWithinApplication(request).substring(1)))
+              new FencingFilter(request ->
+                  UrlPathHelper.defaultInstance.getPathWithinApplication(request).substring(1)))
           .build();
 
   private MockHttpServletResponse send(String path, Sequencer sequencer) throws Exception {

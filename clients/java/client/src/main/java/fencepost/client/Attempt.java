@@ -110,25 +110,23 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     // The thread's own context may belong to a cancelled request of the application. A context also
     // searches a list for each call that ends, so thousands of waiters rely on enforceLimits.
     Context callContext = waits() && !context.isCancelled() ? Context.ROOT : context;
-    callContext.run(
-        () -> {
-          ClientCall<Q, R> call = channel.newCall(rpc.method(), options);
-          try {
-            call.start(this, new Metadata());
-            call.request(unary ? 1 : Integer.MAX_VALUE);
-            call.sendMessage(request);
-            call.halfClose();
-          } catch (RuntimeException | LinkageError e) {
-            // For example, the event loop has ended.
-            fail(Status.INTERNAL.withCause(e).asRuntimeException());
-          }
-          response.whenComplete(
-              (message, error) -> {
-                if (!closed && (error != null || !unary)) {
-                  call.cancel("the attempt has ended", null);
-                }
-              });
-        });
+    callContext.run(() -> {
+      ClientCall<Q, R> call = channel.newCall(rpc.method(), options);
+      try {
+        call.start(this, new Metadata());
+        call.request(unary ? 1 : Integer.MAX_VALUE);
+        call.sendMessage(request);
+        call.halfClose();
+      } catch (RuntimeException | LinkageError e) {
+        // For example, the event loop has ended.
+        fail(Status.INTERNAL.withCause(e).asRuntimeException());
+      }
+      response.whenComplete((message, error) -> {
+        if (!closed && (error != null || !unary)) {
+          call.cancel("the attempt has ended", null);
+        }
+      });
+    });
   }
 
   /** Waits for the response. gRPC does not know the timeout of an operation on a stream. */

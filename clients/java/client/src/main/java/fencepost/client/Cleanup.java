@@ -319,12 +319,11 @@ final class Cleanup {
   synchronized void drain() {
     dispatch();
     Deadline earliest = Deadline.after(BRIEF_WAIT_MS);
-    Threads.uninterruptibly(
-        () -> {
-          while (!jobs.isEmpty() && !(earliest.hasPassed() && patience.hasPassed())) {
-            MILLISECONDS.timedWait(this, Math.max(earliest.remainingMs(), patience.remainingMs()));
-          }
-        });
+    Threads.uninterruptibly(() -> {
+      while (!jobs.isEmpty() && !(earliest.hasPassed() && patience.hasPassed())) {
+        MILLISECONDS.timedWait(this, Math.max(earliest.remainingMs(), patience.remainingMs()));
+      }
+    });
   }
 
   /** Drains, and then gives the rest up. */

@@ -102,13 +102,12 @@ final class Congestion {
     }
     var status = Node.statusAttempt(Timeouts.SLOW_MAX_MS);
     status.isNewWork = true;
-    status.response.whenComplete(
-        (response, error) -> {
-          nextAsk.set(Deadline.after(error == null ? 0 : FAILURE_PAUSE_MS));
-          if (error == null) {
-            onAnswer.accept(response);
-          }
-        });
+    status.response.whenComplete((response, error) -> {
+      nextAsk.set(Deadline.after(error == null ? 0 : FAILURE_PAUSE_MS));
+      if (error == null) {
+        onAnswer.accept(response);
+      }
+    });
     connection.send(status, false);
   }
 

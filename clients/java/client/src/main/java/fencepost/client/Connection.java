@@ -299,22 +299,21 @@ final class Connection {
     nextProbe = Deadline.after(limitMs + PROBE_PAUSE_MS);
     var status = Node.statusAttempt(limitMs);
     probe = new Probe(status, Math.max(timeoutMs, slowProbeMs()));
-    status.response.whenComplete(
-        (response, error) -> {
-          nextProbe = Deadline.after(PROBE_PAUSE_MS);
-          if (error == null) {
-            waiting.forEach(attempt -> attempt.onProbe.accept(response));
-            return;
-          }
-          var failure = CallFailedException.of(null, error);
-          if (failure.isRetryable() && failure.code() != Status.Code.RESOURCE_EXHAUSTED) {
-            // A node that refuses the probe is alive, and ends its waits itself if it must.
-            hasFailedProbe = true;
-            pipelines.retire();
-            // An extra connection is of no more use, even to the waiters that came after the probe.
-            (main == null ? waiting : waiting()).forEach(attempt -> attempt.fail(error));
-          }
-        });
+    status.response.whenComplete((response, error) -> {
+      nextProbe = Deadline.after(PROBE_PAUSE_MS);
+      if (error == null) {
+        waiting.forEach(attempt -> attempt.onProbe.accept(response));
+        return;
+      }
+      var failure = CallFailedException.of(null, error);
+      if (failure.isRetryable() && failure.code() != Status.Code.RESOURCE_EXHAUSTED) {
+        // A node that refuses the probe is alive, and ends its waits itself if it must.
+        hasFailedProbe = true;
+        pipelines.retire();
+        // An extra connection is of no more use, even to the waiters that came after the probe.
+        (main == null ? waiting : waiting()).forEach(attempt -> attempt.fail(error));
+      }
+    });
     send(status, false);
     pipelines.probe(timeoutMs);
   }

@@ -312,23 +312,22 @@ final class Discovery {
 
   private CompletableFuture<Reply> ask(Node node, long timeoutMs) {
     return status(node, timeoutMs)
-        .handle(
-            (status, error) -> {
-              if (error != null) {
-                return new Reply(node, null, CallFailedException.of(node, error));
-              }
-              cluster.noteOrigin(node, status.getHeader());
-              following.noteStatus(node, status);
-              if (!following.check(node, status.getHeader())) {
-                String why = node + " has left the cluster";
-                return new Reply(node, null, new CallFailedException(Status.UNAVAILABLE, why));
-              }
-              if (!status.getHeader().getClusterId().isEmpty()) {
-                return new Reply(node, status, null);
-              }
-              String why = node + " is not part of a cluster: " + status.getHeader().getWhyNoPart();
-              return new Reply(node, null, new CallFailedException(Status.UNAVAILABLE, why));
-            });
+        .handle((status, error) -> {
+          if (error != null) {
+            return new Reply(node, null, CallFailedException.of(node, error));
+          }
+          cluster.noteOrigin(node, status.getHeader());
+          following.noteStatus(node, status);
+          if (!following.check(node, status.getHeader())) {
+            String why = node + " has left the cluster";
+            return new Reply(node, null, new CallFailedException(Status.UNAVAILABLE, why));
+          }
+          if (!status.getHeader().getClusterId().isEmpty()) {
+            return new Reply(node, status, null);
+          }
+          String why = node + " is not part of a cluster: " + status.getHeader().getWhyNoPart();
+          return new Reply(node, null, new CallFailedException(Status.UNAVAILABLE, why));
+        });
   }
 
   private static CompletableFuture<Void> all(Stream<CompletableFuture<Void>> futures) {

@@ -96,20 +96,19 @@ final class Failover {
     long tookMs = attempt.limit.elapsedMs();
     Deadline prompt = Deadline.after(PROMPT_ANSWER_MS);
     Congestion congestion = attempt.connection().main().congestion;
-    congestion.ask(
-        status -> {
-          if (!status.getInTouch()) {
-            return;
-          }
-          if (!attempt.waits()) { // The duration of a wait says nothing about commits.
-            timeouts.noteLatency(tookMs, System.nanoTime());
-          }
-          if (prompt.hasPassed() || status.getHeader().getCongested()) {
-            node.avoided = Deadline.after(0);
-          } else {
-            window.open();
-          }
-        });
+    congestion.ask(status -> {
+      if (!status.getInTouch()) {
+        return;
+      }
+      if (!attempt.waits()) { // The duration of a wait says nothing about commits.
+        timeouts.noteLatency(tookMs, System.nanoTime());
+      }
+      if (prompt.hasPassed() || status.getHeader().getCongested()) {
+        node.avoided = Deadline.after(0);
+      } else {
+        window.open();
+      }
+    });
   }
 
   private long afterRecall(Call<?, ?> call, Node node, CallFailedException recall) {

@@ -142,17 +142,16 @@ final class KnownCluster {
   synchronized void verify(Map<Node, StatusResponse> statuses) {
     ResponseHeader first = statuses.values().iterator().next().getHeader();
     String expected = requiredId == null ? first.getClusterId() : requiredId;
-    statuses.forEach(
-        (node, status) -> {
-          String id = status.getHeader().getClusterId();
-          if (!id.equals(expected)) {
-            conflict = requiredId == null ? null : Deadline.after(CONFLICT_MS);
-            throw new CallFailedException(
-                Status.FAILED_PRECONDITION,
-                "different clusters: %s belongs to cluster %s, not to %s%s"
-                    .formatted(node, id, expected, requiredId == null ? "" : PINNED_ADVICE));
-          }
-        });
+    statuses.forEach((node, status) -> {
+      String id = status.getHeader().getClusterId();
+      if (!id.equals(expected)) {
+        conflict = requiredId == null ? null : Deadline.after(CONFLICT_MS);
+        throw new CallFailedException(
+            Status.FAILED_PRECONDITION,
+            "different clusters: %s belongs to cluster %s, not to %s%s"
+                .formatted(node, id, expected, requiredId == null ? "" : PINNED_ADVICE));
+      }
+    });
     if (!expected.equals(id())) {
       if (!id().isEmpty()) {
         checkSuccessor(first, statuses.values());
@@ -174,10 +173,9 @@ final class KnownCluster {
             .filter(status -> status.getFloor() != 0 || status.getLastToken() != 0)
             .mapToLong(status -> status.getFloor() + (status.getTerm() << TOKEN_TERM_SHIFT))
             .max()
-            .orElseThrow(
-                () ->
-                    new CallFailedException(
-                        Status.UNAVAILABLE, "the new cluster issues no tokens yet"));
+            .orElseThrow(() ->
+                new CallFailedException(
+                    Status.UNAVAILABLE, "the new cluster issues no tokens yet"));
     if (!header.getIssuer().equals(newest.getIssuer()) || tokensAbove <= lastToken) {
       throw new CallFailedException(
           Status.FAILED_PRECONDITION,

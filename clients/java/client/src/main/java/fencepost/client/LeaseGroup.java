@@ -72,12 +72,11 @@ public final class LeaseGroup implements AutoCloseable, FencingTokens {
     required("callback", callback);
     var reported = new AtomicBoolean();
     for (Lease lease : leases) {
-      lease.onLost(
-          loss -> {
-            if (!reported.getAndSet(true)) {
-              callback.accept(loss);
-            }
-          });
+      lease.onLost(loss -> {
+        if (!reported.getAndSet(true)) {
+          callback.accept(loss);
+        }
+      });
     }
   }
 

@@ -425,14 +425,13 @@ final class MemoryNode {
     changes++;
     // A reply can cancel its watch.
     Map.copyOf(watches)
-        .forEach(
-            (reply, watched) -> {
-              if (watched.hasPrefix()
-                  ? resource.startsWith(watched.getPrefix())
-                  : resource.equals(watched.getResource())) {
-                reply.accept(events(resource, previous));
-              }
-            });
+        .forEach((reply, watched) -> {
+          if (watched.hasPrefix()
+              ? resource.startsWith(watched.getPrefix())
+              : resource.equals(watched.getResource())) {
+            reply.accept(events(resource, previous));
+          }
+        });
   }
 
   /** Reports the end of the previous grant, unless that is null, and then the current grant. */

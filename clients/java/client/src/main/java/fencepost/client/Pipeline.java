@@ -71,13 +71,12 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
   /** Sends a request without an operation. A response shows that no proxy buffers the stream. */
   synchronized void open(Channel channel) {
     try {
-      context.run(
-          () -> {
-            call = channel.newCall(IssuerGrpc.getPipelineMethod(), HeaderLimit.OPTIONS);
-            call.start(this, new Metadata());
-            call.request(Integer.MAX_VALUE);
-            sendEmpty();
-          });
+      context.run(() -> {
+        call = channel.newCall(IssuerGrpc.getPipelineMethod(), HeaderLimit.OPTIONS);
+        call.start(this, new Metadata());
+        call.request(Integer.MAX_VALUE);
+        sendEmpty();
+      });
     } catch (RuntimeException e) {
       end(Status.INTERNAL.withCause(e));
     }
@@ -187,14 +186,13 @@ final class Pipeline extends ClientCall.Listener<PipelineResponse> {
    * that completes other calls is only slow.
    */
   private boolean seemsStuck() {
-    unanswered.forEach(
-        (id, attempt) -> {
-          if (progress.isRecent()) {
-            abandoned.remove(id);
-          } else if (attempt.response.isDone()) {
-            abandoned.putIfAbsent(id, Moment.now(wallClock));
-          }
-        });
+    unanswered.forEach((id, attempt) -> {
+      if (progress.isRecent()) {
+        abandoned.remove(id);
+      } else if (attempt.response.isDone()) {
+        abandoned.putIfAbsent(id, Moment.now(wallClock));
+      }
+    });
     abandoned.keySet().retainAll(unanswered.keySet());
     return abandoned.values().stream().anyMatch(since -> since.elapsedMs() >= ABANDONED_MS);
   }

@@ -77,12 +77,11 @@ final class RepeatedWarnings {
   /** Returns the lines for the periods that are over, or for all. */
   synchronized List<Line> takeLines(boolean all) {
     var lines = new ArrayList<Line>();
-    periods.forEach(
-        (cause, period) -> {
-          if (period.count > 0 && (all || period.isOver())) {
-            lines.add(new Line(cause.log, period.summarize()));
-          }
-        });
+    periods.forEach((cause, period) -> {
+      if (period.count > 0 && (all || period.isOver())) {
+        lines.add(new Line(cause.log, period.summarize()));
+      }
+    });
     if (exitHook != null && periods.values().stream().allMatch(period -> period.count == 0)) {
       removeExitHook();
     }

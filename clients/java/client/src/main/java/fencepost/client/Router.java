@@ -82,12 +82,11 @@ final class Router {
     List<Endpoint> before = learned;
     learned =
         addresses.stream()
-            .map(
-                address ->
-                    before.stream()
-                        .filter(it -> it.address.equals(address))
-                        .findAny()
-                        .orElseGet(() -> newEndpoint.apply(address)))
+            .map(address ->
+                before.stream()
+                    .filter(it -> it.address.equals(address))
+                    .findAny()
+                    .orElseGet(() -> newEndpoint.apply(address)))
             .toList();
     before.stream().filter(endpoint -> !learned.contains(endpoint)).forEach(Endpoint::close);
   }

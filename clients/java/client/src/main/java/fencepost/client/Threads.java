@@ -125,12 +125,11 @@ final class Threads {
 
   /** Polls until the condition is true, also on an interrupted thread. */
   static void await(BooleanSupplier condition) {
-    uninterruptibly(
-        () -> {
-          while (!condition.getAsBoolean()) {
-            Thread.sleep(POLL_MS);
-          }
-        });
+    uninterruptibly(() -> {
+      while (!condition.getAsBoolean()) {
+        Thread.sleep(POLL_MS);
+      }
+    });
   }
 
   /** Repeats a task until it ends without an interrupt, and then restores the interrupt status. */

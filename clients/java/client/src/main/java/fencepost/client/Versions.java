@@ -33,9 +33,8 @@ final class Versions {
   static boolean isMismatch(Throwable error) {
     return Stream.iterate(error, Objects::nonNull, Throwable::getCause)
         .limit(CAUSES_MAX)
-        .anyMatch(
-            cause ->
-                cause instanceof IncompatibleClassChangeError
-                    || cause instanceof ClassNotFoundException);
+        .anyMatch(cause ->
+            cause instanceof IncompatibleClassChangeError
+                || cause instanceof ClassNotFoundException);
   }
 }

@@ -262,13 +262,12 @@ public final class FencingFilter implements Filter {
     boolean lacksIssuer = sequencer(request).filter(token -> token.issuer().isEmpty()).isPresent();
     return Stream.iterate(error, Objects::nonNull, Throwable::getCause)
         .limit(CAUSES_MAX)
-        .filter(
-            cause ->
-                cause instanceof StaleTokenException
-                    || cause instanceof ForeignTokenException
-                    || lacksIssuer
-                        && cause instanceof InvalidArgumentException invalid
-                        && "issuer".equals(invalid.field()))
+        .filter(cause ->
+            cause instanceof StaleTokenException
+                || cause instanceof ForeignTokenException
+                || lacksIssuer
+                    && cause instanceof InvalidArgumentException invalid
+                    && "issuer".equals(invalid.field()))
         .findFirst();
   }
 

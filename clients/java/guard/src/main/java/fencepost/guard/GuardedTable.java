@@ -80,11 +80,10 @@ public final class GuardedTable {
     String column = dialect.quoted(tokenColumn);
     var assignments = new ArrayList<String>();
     var parameters = new ArrayList<Object>();
-    values.forEach(
-        (name, value) -> {
-          assignments.add(dialect.quoted(name) + " = ?");
-          parameters.add(value);
-        });
+    values.forEach((name, value) -> {
+      assignments.add(dialect.quoted(name) + " = ?");
+      parameters.add(value);
+    });
     assignments.add(column + " = " + dialect.token());
     parameters.add(token);
     parameters.addAll(key.values());

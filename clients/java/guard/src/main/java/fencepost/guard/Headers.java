@@ -22,16 +22,15 @@ record Headers(Function<String, List<String>> values) {
     required("valueOf", valueOf);
     var all = new ArrayList<H>(); // Some iterables can be read only once.
     required("headers", headers).forEach(all::add);
-    return new Headers(
-        name -> {
-          var texts = new ArrayList<String>();
-          for (H header : all) {
-            if (name.equalsIgnoreCase(nameOf.apply(header))) {
-              addTexts(name, valueOf.apply(header), texts);
-            }
-          }
-          return texts;
-        });
+    return new Headers(name -> {
+      var texts = new ArrayList<String>();
+      for (H header : all) {
+        if (name.equalsIgnoreCase(nameOf.apply(header))) {
+          addTexts(name, valueOf.apply(header), texts);
+        }
+      }
+      return texts;
+    });
   }
 
   private static void addTexts(String name, Object value, List<String> texts) {

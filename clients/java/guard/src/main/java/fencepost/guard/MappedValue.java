@@ -38,15 +38,14 @@ record MappedValue(Type type, Object value, SessionFactoryImplementor factory) {
     Type type = persister.getElementType();
     if (snapshot instanceof Map<?, ?> map) {
       var entries = new HashMap<Object, MappedValue>();
-      map.forEach(
-          (key, value) -> {
-            var element = new MappedValue(type, value, factory);
-            if (persister.hasIndex()) {
-              entries.put(new MappedValue(persister.getIndexType(), key, factory), element);
-            } else {
-              entries.put(key == value ? element : key, element);
-            }
-          });
+      map.forEach((key, value) -> {
+        var element = new MappedValue(type, value, factory);
+        if (persister.hasIndex()) {
+          entries.put(new MappedValue(persister.getIndexType(), key, factory), element);
+        } else {
+          entries.put(key == value ? element : key, element);
+        }
+      });
       return entries;
     }
     Object array = snapshot instanceof List<?> list ? list.toArray() : snapshot;

@@ -107,10 +107,8 @@ record RowValues(Object id, Object[] values, boolean isWritten) {
     if (type instanceof ComponentType component) {
       Type[] parts = component.getSubtypes();
       return IntStream.range(0, parts.length)
-          .anyMatch(
-              i ->
-                  overwrites(
-                      parts[i], part(known, i), part(stored, i), part(merged, i), persister));
+          .anyMatch(i ->
+              overwrites(parts[i], part(known, i), part(stored, i), part(merged, i), persister));
     }
     if (!(type instanceof BasicType<?> basic)) {
       return !Objects.deepEquals(known, stored) && !Objects.deepEquals(merged, stored);

@@ -103,22 +103,19 @@ class AcquisitionTest {
 
   @Test
   void startsAgainWhenDetached() throws Exception {
-    assertStartsAgainAfter(
-        () ->
-            AcquireResponse.newBuilder()
-                .setLeft(Left.newBuilder().setHow(LeftHow.LEFT_HOW_DETACHED)));
+    assertStartsAgainAfter(() ->
+        AcquireResponse.newBuilder().setLeft(Left.newBuilder().setHow(LeftHow.LEFT_HOW_DETACHED)));
   }
 
   @Test
   void startsAgainIfGrantFromQueueHasExpired() throws Exception {
-    assertStartsAgainAfter(
-        () ->
-            AcquireResponse.newBuilder()
-                .setGranted(
-                    Granted.newBuilder()
-                        .setAfterWait(true)
-                        .setLeaseMs(2_000)
-                        .setToken(Token.newBuilder().setValue(1))));
+    assertStartsAgainAfter(() ->
+        AcquireResponse.newBuilder()
+            .setGranted(
+                Granted.newBuilder()
+                    .setAfterWait(true)
+                    .setLeaseMs(2_000)
+                    .setToken(Token.newBuilder().setValue(1))));
   }
 
   @Test
@@ -143,14 +140,13 @@ class AcquisitionTest {
 
   @Test
   void startsAgainIfReplayedGrantHasExpired() throws Exception {
-    assertStartsAgainAfter(
-        () ->
-            AcquireResponse.newBuilder()
-                .setGranted(
-                    Granted.newBuilder()
-                        .setReplayed(true)
-                        .setLeaseMs(HOUR.toMillis())
-                        .setToken(Token.newBuilder().setValue(1))));
+    assertStartsAgainAfter(() ->
+        AcquireResponse.newBuilder()
+            .setGranted(
+                Granted.newBuilder()
+                    .setReplayed(true)
+                    .setLeaseMs(HOUR.toMillis())
+                    .setToken(Token.newBuilder().setValue(1))));
   }
 
   @Test

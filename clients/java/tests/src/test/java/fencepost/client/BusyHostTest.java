@@ -133,18 +133,17 @@ class BusyHostTest {
   void timerSurvivesErrors() throws Exception {
     var errors = new AtomicInteger();
     var client =
-        cluster.client(
-            options -> {
-              options.wallClock =
-                  () -> {
-                    if (Thread.currentThread().getName().startsWith("fencepost-")
-                        && errors.getAndUpdate(n -> Math.max(0, n - 1)) > 0) {
-                      throw new OutOfMemoryError("test");
-                    }
-                    return cluster.clock().instant();
-                  };
-              return options;
-            });
+        cluster.client(options -> {
+          options.wallClock =
+              () -> {
+                if (Thread.currentThread().getName().startsWith("fencepost-")
+                    && errors.getAndUpdate(n -> Math.max(0, n - 1)) > 0) {
+                  throw new OutOfMemoryError("test");
+                }
+                return cluster.clock().instant();
+              };
+          return options;
+        });
     Lease lease = client.hold("r", HOUR);
     errors.set(2);
     eventually(() -> errors.get() == 0);
@@ -155,17 +154,16 @@ class BusyHostTest {
   void renewsAndReportsWhileNoThreadCanStart() throws Exception {
     var exhausted = new AtomicBoolean();
     var client =
-        cluster.client(
-            options -> {
-              options.threadFactory =
-                  task -> {
-                    if (exhausted.get()) {
-                      throw new OutOfMemoryError("unable to create native thread");
-                    }
-                    return new Thread(task);
-                  };
-              return options;
-            });
+        cluster.client(options -> {
+          options.threadFactory =
+              task -> {
+                if (exhausted.get()) {
+                  throw new OutOfMemoryError("unable to create native thread");
+                }
+                return new Thread(task);
+              };
+          return options;
+        });
     exhausted.set(true);
     Lease lease = client.hold("r", HOUR);
     var reported = new CountDownLatch(3);

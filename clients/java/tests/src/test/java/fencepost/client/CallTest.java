@@ -49,11 +49,10 @@ class CallTest {
           return FakeCluster.SILENCE;
         };
     var hasty = cluster.client(options -> options.timeout(Duration.ofMillis(200)));
-    FakeCluster.eventually(
-        () -> {
-          assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(() -> hasty.inspect("r")));
-          return hadLonger.get();
-        });
+    FakeCluster.eventually(() -> {
+      assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(() -> hasty.inspect("r")));
+      return hadLonger.get();
+    });
   }
 
   @Test

@@ -37,11 +37,10 @@ class CleanupTest {
 
   /** Use it with elect, which outlasts the timeout on a slow machine. */
   private FencepostClient hastyClient(int failedMax) {
-    return cluster.client(
-        options -> {
-          options.failedCleanupMax = failedMax;
-          return options.timeout(Duration.ofMillis(200));
-        });
+    return cluster.client(options -> {
+      options.failedCleanupMax = failedMax;
+      return options.timeout(Duration.ofMillis(200));
+    });
   }
 
   private static void closeWithoutWaiting(AutoCloseable lease) throws Exception {

@@ -71,11 +71,10 @@ class ConflictTest {
 
   /** Repeats a call until both nodes have answered. On a busy machine, one Status may time out. */
   private static void awaitRefusal(FencepostClient pinned) throws InterruptedException {
-    eventually(
-        () -> {
-          assertRefused(() -> pinned.inspect("r"));
-          return pinned.calls.router.nodes().stream().allMatch(node -> node.isForeign);
-        });
+    eventually(() -> {
+      assertRefused(() -> pinned.inspect("r"));
+      return pinned.calls.router.nodes().stream().allMatch(node -> node.isForeign);
+    });
   }
 
   private long count(int node, Class<?> type) {

@@ -237,11 +237,10 @@ class CredentialsTest {
   void refusedClientReadsItsTokenAtOnce() throws Exception {
     try (var cluster = cluster()) {
       var client =
-          cluster.client(
-              options -> {
-                options.reloadMs = Limits.DAY_MS;
-                return withFiles(options);
-              });
+          cluster.client(options -> {
+            options.reloadMs = Limits.DAY_MS;
+            return withFiles(options);
+          });
       rotate(cluster, "before-the-first-call");
       Lease lease = client.hold("r", HOUR);
       rotate(cluster, "before-a-renewal");

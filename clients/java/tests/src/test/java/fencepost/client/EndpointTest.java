@@ -69,11 +69,10 @@ class EndpointTest {
   }
 
   private FencepostClient client(UnaryOperator<ClientOptions> change) {
-    return cluster.client(
-        options -> {
-          options.resolver = this::lookUp;
-          return change.apply(options.endpoints(cluster.address(0).replace(cluster.ip(0), NAME)));
-        });
+    return cluster.client(options -> {
+      options.resolver = this::lookUp;
+      return change.apply(options.endpoints(cluster.address(0).replace(cluster.ip(0), NAME)));
+    });
   }
 
   private static String failure(FencepostClient client) {

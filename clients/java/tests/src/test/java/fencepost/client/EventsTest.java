@@ -209,12 +209,11 @@ class EventsTest {
   void throwingListenerGetsLaterEventsWithOneWarning() throws Exception {
     try (var log = new Log("fencepost.client")) {
       var throwing =
-          inMemory(
-              event -> {
-                heard.add(event);
-                Thread.currentThread().interrupt();
-                throw new AssertionError();
-              });
+          inMemory(event -> {
+            heard.add(event);
+            Thread.currentThread().interrupt();
+            throw new AssertionError();
+          });
       throwing.hold("r", HOUR).close();
       next("acquired", "r");
       next("released", "r");

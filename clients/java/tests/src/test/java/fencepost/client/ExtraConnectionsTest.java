@@ -122,11 +122,10 @@ class ExtraConnectionsTest {
   }
 
   private void tickUntil(BooleanSupplier condition) throws InterruptedException {
-    eventually(
-        () -> {
-          node.tick();
-          return condition.getAsBoolean();
-        });
+    eventually(() -> {
+      node.tick();
+      return condition.getAsBoolean();
+    });
   }
 
   @Test

@@ -403,25 +403,23 @@ public final class FakeCluster implements AutoCloseable {
     serve(issuer, node, Rpc.LIST, this::list);
     issuer.addMethod(
         Rpc.WATCH.method(),
-        ServerCalls.asyncServerStreamingCall(
-            (request, observer) -> {
-              Object result = respond(node, request, any -> SILENCE);
-              if (result == SILENCE) {
-                var watch = (ServerCallStreamObserver<WatchResponse>) observer;
-                watch.setOnCancelHandler(() -> watches.remove(watch));
-                watches.add(watch);
-              }
-              reply(Rpc.WATCH, observer, result);
-            }));
+        ServerCalls.asyncServerStreamingCall((request, observer) -> {
+          Object result = respond(node, request, any -> SILENCE);
+          if (result == SILENCE) {
+            var watch = (ServerCallStreamObserver<WatchResponse>) observer;
+            watch.setOnCancelHandler(() -> watches.remove(watch));
+            watches.add(watch);
+          }
+          reply(Rpc.WATCH, observer, result);
+        }));
     issuer.addMethod(
         IssuerGrpc.getPipelineMethod(),
-        ServerCalls.asyncBidiStreamingCall(
-            responses -> {
-              var stream = new FakeStream(responses, request -> operate(node, request));
-              streams.add(stream);
-              onStream.accept(stream);
-              return stream;
-            }));
+        ServerCalls.asyncBidiStreamingCall(responses -> {
+          var stream = new FakeStream(responses, request -> operate(node, request));
+          streams.add(stream);
+          onStream.accept(stream);
+          return stream;
+        }));
     serve(
         cluster,
         node,
@@ -466,15 +464,14 @@ public final class FakeCluster implements AutoCloseable {
       ServerServiceDefinition.Builder service, int node, Rpc<Q, R> rpc, Function<Q, Object> usual) {
     service.addMethod(
         rpc.method(),
-        ServerCalls.asyncUnaryCall(
-            (request, observer) -> {
-              Object result = respond(node, request, usual);
-              Executor disk =
-                  commitMs > 0 && rpc.changesState()
-                      ? CompletableFuture.delayedExecutor(commitMs, MILLISECONDS, Runnable::run)
-                      : Runnable::run;
-              disk.execute(() -> reply(rpc, observer, result));
-            }));
+        ServerCalls.asyncUnaryCall((request, observer) -> {
+          Object result = respond(node, request, usual);
+          Executor disk =
+              commitMs > 0 && rpc.changesState()
+                  ? CompletableFuture.delayedExecutor(commitMs, MILLISECONDS, Runnable::run)
+                  : Runnable::run;
+          disk.execute(() -> reply(rpc, observer, result));
+        }));
   }
 
   private static <R> void reply(Rpc<?, R> rpc, StreamObserver<R> observer, Object result) {

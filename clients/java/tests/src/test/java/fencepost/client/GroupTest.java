@@ -56,10 +56,9 @@ class GroupTest {
     var hold = new FutureTask<>(() -> client.holdAll(List.of("a", "b"), LONG));
     Thread thread = Threads.daemon("waiter", hold);
     thread.start();
-    eventually(
-        () ->
-            cluster.requests(AcquireRequest.class).stream()
-                .anyMatch(it -> it.getResource().equals("b")));
+    eventually(() ->
+        cluster.requests(AcquireRequest.class).stream()
+            .anyMatch(it -> it.getResource().equals("b")));
     event.accept(thread);
     assertInstanceOf(expected, assertThrows(ExecutionException.class, hold::get).getCause());
     eventually(() -> !cluster.isLocked("a") && !cluster.requests(WithdrawRequest.class).isEmpty());
@@ -179,12 +178,11 @@ class GroupTest {
         () -> FOUR.stream().noneMatch(it -> requestsFor(it).isEmpty()) && cluster.isLocked("d"));
     hold.cancel(true);
     eventually(() -> FOUR.stream().noneMatch(cluster::isLocked));
-    eventually(
-        () ->
-            cluster.requests(WithdrawRequest.class).stream()
-                .map(WithdrawRequest::getResource)
-                .toList()
-                .containsAll(List.of("b", "c")));
+    eventually(() ->
+        cluster.requests(WithdrawRequest.class).stream()
+            .map(WithdrawRequest::getResource)
+            .toList()
+            .containsAll(List.of("b", "c")));
   }
 
   @Test

@@ -34,12 +34,11 @@ class MembersTest {
             return FakeCluster.error(Status.UNAVAILABLE, Map.of());
           }
           var status = StatusResponse.newBuilder().setAppliedIndex(appliedIndex);
-          members.forEach(
-              address ->
-                  status
-                      .addMembersBuilder()
-                      .setNodeId(address.equals(nodes.address(0)) ? 1 : 2)
-                      .setClientAddress(address));
+          members.forEach(address ->
+              status
+                  .addMembersBuilder()
+                  .setNodeId(address.equals(nodes.address(0)) ? 1 : 2)
+                  .setClientAddress(address));
           return call.request() instanceof StatusRequest ? status : null;
         };
   }

@@ -29,13 +29,12 @@ class NotAcquiredTest {
   private final FencepostClient client = observed(cluster.client());
 
   private FencepostClient observed(FencepostClient plain) {
-    plain.wrapListener(
-        none ->
-            event -> {
-              if (!event.reason().isEmpty()) {
-                reasons.add(event.reason());
-              }
-            });
+    plain.wrapListener(none ->
+        event -> {
+          if (!event.reason().isEmpty()) {
+            reasons.add(event.reason());
+          }
+        });
     return plain;
   }
 

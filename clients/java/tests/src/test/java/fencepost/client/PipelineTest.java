@@ -288,12 +288,11 @@ class PipelineTest {
     cluster.script =
         call ->
             cluster.calls.size() == 1 ? limit.asException() : FakeCluster.error(limit, Map.of());
-    eventually(
-        () -> {
-          connection.tick();
-          assertFalse(waiter.response.isDone());
-          return cluster.calls.size() > 2;
-        });
+    eventually(() -> {
+      connection.tick();
+      assertFalse(waiter.response.isDone());
+      return cluster.calls.size() > 2;
+    });
   }
 
   @Test
@@ -302,11 +301,10 @@ class PipelineTest {
     stream.stuck = true;
     cluster.on(StatusRequest.class, request -> Status.INTERNAL.asException());
     Attempt<?, ?> waiter = send(LONG_MS, LONG_MS);
-    eventually(
-        () -> {
-          connection.tick();
-          return waiter.response.isDone();
-        });
+    eventually(() -> {
+      connection.tick();
+      return waiter.response.isDone();
+    });
     assertRetired(stream);
   }
 
@@ -326,11 +324,10 @@ class PipelineTest {
       stream.frozen = true;
       connection.tick();
       boolean survived = !waiter.response.isDone();
-      eventually(
-          () -> {
-            connection.tick();
-            return waiter.response.isDone();
-          });
+      eventually(() -> {
+        connection.tick();
+        return waiter.response.isDone();
+      });
       message = assertThrows(ExecutionException.class, waiter::await).getMessage();
       assertTrue(survived || !message.contains("probe of the stream"));
       assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(waiter));

@@ -60,11 +60,10 @@ class ReconnectTest {
     try {
       Deadline handshake = Deadline.after(5_000);
       connection.connect();
-      FakeCluster.eventually(
-          () -> {
-            connection.suspectIfSilentSince(System.nanoTime(), true);
-            return connection.isSuspect();
-          });
+      FakeCluster.eventually(() -> {
+        connection.suspectIfSilentSince(System.nanoTime(), true);
+        return connection.isSuspect();
+      });
       assertTrue(handshake.hasPassed());
     } finally {
       connection.close();

@@ -51,11 +51,10 @@ class ScheduledJobTest {
   @Test
   void schedulersWithDifferentClocksRunOnceInEachPeriod() throws Exception {
     var late =
-        cluster.client(
-            options -> {
-              options.wallClock = InstantSource.offset(cluster.clock(), Duration.ofMinutes(-3));
-              return options;
-            });
+        cluster.client(options -> {
+          options.wallClock = InstantSource.offset(cluster.clock(), Duration.ofMinutes(-3));
+          return options;
+        });
     var options = JOB.withTtl(Duration.ofHours(2));
     for (int period = 0; period < 3; period++) {
       client.hold("hourly", options).close();

@@ -52,9 +52,8 @@ class SettingsTest {
   void singleCallsAreTrueOrFalse() {
     String name = "FENCEPOST_SINGLE_CALLS";
     Map.of(" True ", true, "1", true, "FALSE", false, "0", false, " ", false)
-        .forEach(
-            (text, value) ->
-                assertEquals(value, ClientOptions.fromEnv(Map.of(name, text)).singleCalls));
+        .forEach((text, value) ->
+            assertEquals(value, ClientOptions.fromEnv(Map.of(name, text)).singleCalls));
     var error =
         assertThrows(
             InvalidArgumentException.class, () -> ClientOptions.fromEnv(Map.of(name, "yes")));
@@ -66,9 +65,8 @@ class SettingsTest {
   void followingTheMembersCanBeTurnedOff() {
     String name = "FENCEPOST_FOLLOW_MEMBERS";
     Map.of("1", true, "FALSE", false, "0", false, " ", true)
-        .forEach(
-            (text, value) ->
-                assertEquals(value, ClientOptions.fromEnv(Map.of(name, text)).followMembers));
+        .forEach((text, value) ->
+            assertEquals(value, ClientOptions.fromEnv(Map.of(name, text)).followMembers));
     assertInvalid("followMembers", () -> ClientOptions.fromEnv(Map.of(name, "no")));
   }
 

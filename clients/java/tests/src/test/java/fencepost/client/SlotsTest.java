@@ -172,11 +172,10 @@ class SlotsTest {
 
   @Test
   void failedAcquireOfASlotEndsTheHold() throws Exception {
-    afterQueue(
-        request ->
-            request instanceof AcquireRequest acquire && !acquire.getResource().equals(QUEUE)
-                ? FakeCluster.error(Status.FAILED_PRECONDITION, Map.of("effect", "unknown"))
-                : null);
+    afterQueue(request ->
+        request instanceof AcquireRequest acquire && !acquire.getResource().equals(QUEUE)
+            ? FakeCluster.error(Status.FAILED_PRECONDITION, Map.of("effect", "unknown"))
+            : null);
     assertThrows(CallFailedException.class, () -> client.holdSlot("s", 2, LONG));
     eventually(() -> !cluster.requests(WithdrawRequest.class).isEmpty());
     assertEquals("s/slots/0", cluster.requests(WithdrawRequest.class).get(0).getResource());
@@ -194,11 +193,10 @@ class SlotsTest {
 
   @Test
   void endOfTheHoldWaitsBrieflyForTheReleaseOfTheQueueLock() throws Exception {
-    afterQueue(
-        request ->
-            request instanceof ReleaseRequest release && release.getResource().equals(QUEUE)
-                ? FakeCluster.SILENCE
-                : null);
+    afterQueue(request ->
+        request instanceof ReleaseRequest release && release.getResource().equals(QUEUE)
+            ? FakeCluster.SILENCE
+            : null);
     Lease slot = client.holdSlot("s", 2, LONG);
     Deadline timeout = Deadline.after(50_000);
     slot.close();
@@ -209,17 +207,16 @@ class SlotsTest {
   /** Keeps the caller behind others, and refuses its first try of a slot. */
   private void refuseSpareSlot(String reason, String effect) {
     var refused = new AtomicBoolean();
-    afterQueue(
-        request -> {
-          if (!(request instanceof AcquireRequest acquire)) {
-            return null;
-          } else if (acquire.getResource().equals(QUEUE)) {
-            return FakeCluster.SILENCE;
-          }
-          return refused.getAndSet(true)
-              ? null
-              : FakeCluster.error(Status.RESOURCE_EXHAUSTED, reason, Map.of("effect", effect));
-        });
+    afterQueue(request -> {
+      if (!(request instanceof AcquireRequest acquire)) {
+        return null;
+      } else if (acquire.getResource().equals(QUEUE)) {
+        return FakeCluster.SILENCE;
+      }
+      return refused.getAndSet(true)
+          ? null
+          : FakeCluster.error(Status.RESOURCE_EXHAUSTED, reason, Map.of("effect", effect));
+    });
   }
 
   @Test
@@ -271,11 +268,10 @@ class SlotsTest {
               }
             };
     var limited =
-        cluster.client(
-            options -> {
-              options.threadFactory = factory;
-              return options;
-            });
+        cluster.client(options -> {
+          options.threadFactory = factory;
+          return options;
+        });
     afterQueue(request -> null);
     assertEquals("s/slots/0", limited.holdSlot("s", 2, LONG).resource());
     eventually(() -> !cluster.isLocked(QUEUE));
@@ -357,12 +353,11 @@ class SlotsTest {
     Thread first = waitAtFullSemaphore("first");
     eventually(() -> cluster.watches.size() == 1);
     waitAtFullSemaphore("s");
-    eventually(
-        () ->
-            cluster.requests(ListRequest.class).stream()
-                    .filter(it -> it.getPrefix().equals("s/slots/"))
-                    .count()
-                >= 5);
+    eventually(() ->
+        cluster.requests(ListRequest.class).stream()
+                .filter(it -> it.getPrefix().equals("s/slots/"))
+                .count()
+            >= 5);
     assertEquals(1, cluster.requests(WatchRequest.class).size());
 
     first.interrupt();

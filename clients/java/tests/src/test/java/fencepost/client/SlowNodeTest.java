@@ -124,19 +124,18 @@ class SlowNodeTest {
       nodeInUse();
       Deadline started = Deadline.after(400);
       var load =
-          new FutureTask<>(
-              () -> {
-                boolean stalled = false;
-                for (Deadline gap = started; !finished.get(); ) {
-                  Deadline next = Deadline.after(400);
-                  calls.tick();
-                  calls.inspect("load", Deadline.after(LONG_MS));
-                  Thread.sleep(20);
-                  stalled |= gap.hasPassed();
-                  gap = next;
-                }
-                return stalled;
-              });
+          new FutureTask<>(() -> {
+            boolean stalled = false;
+            for (Deadline gap = started; !finished.get(); ) {
+              Deadline next = Deadline.after(400);
+              calls.tick();
+              calls.inspect("load", Deadline.after(LONG_MS));
+              Thread.sleep(20);
+              stalled |= gap.hasPassed();
+              gap = next;
+            }
+            return stalled;
+          });
       Threads.daemon("load", load).start();
       try {
         steps.execute();
@@ -238,47 +237,42 @@ class SlowNodeTest {
 
   @Test
   void completionsRestartTheTimerOfNewWorkUpToItsLimit() throws Throwable {
-    whileCompleting(
-        () -> {
-          answerHere(ListRequest.class, SILENCE);
-          Call<?, ?> work = newWork();
-          assertTrue(fail(work).isTimeout());
-          assertTrue(work.lastAttempt.limit.elapsedMs() >= 4_900);
-          assertEquals(List.of(here), nodesOf(ListRequest.class));
-        });
+    whileCompleting(() -> {
+      answerHere(ListRequest.class, SILENCE);
+      Call<?, ?> work = newWork();
+      assertTrue(fail(work).isTimeout());
+      assertTrue(work.lastAttempt.limit.elapsedMs() >= 4_900);
+      assertEquals(List.of(here), nodesOf(ListRequest.class));
+    });
   }
 
   @Test
   void stuckClaimAndReleaseMoveOnDespiteCompletedCalls() throws Throwable {
-    whileCompleting(
-        () -> {
-          var release =
-              new Call<>(Rpc.RELEASE, ReleaseRequest::getDefaultInstance, Deadline.after(LONG_MS));
-          for (Call<?, ?> call : List.of(claim(), release.urgent(Lane.CLEANUP, 1_000))) {
-            cluster.script =
-                sent ->
-                    sent.node() == here && !(sent.request() instanceof InspectRequest)
-                        ? SILENCE
-                        : null;
-            assertTrue(fail(call).isTimeout());
-            assertTrue(call.lastAttempt.limit.remainingMs() > 100, "it has lasted to its limit");
-            calls.attempt(call);
-          }
-          assertEquals(List.of(here, there), nodesOf(RenewRequest.class));
-          assertEquals(List.of(here, there), nodesOf(ReleaseRequest.class));
-        });
+    whileCompleting(() -> {
+      var release =
+          new Call<>(Rpc.RELEASE, ReleaseRequest::getDefaultInstance, Deadline.after(LONG_MS));
+      for (Call<?, ?> call : List.of(claim(), release.urgent(Lane.CLEANUP, 1_000))) {
+        cluster.script =
+            sent ->
+                sent.node() == here && !(sent.request() instanceof InspectRequest) ? SILENCE : null;
+        assertTrue(fail(call).isTimeout());
+        assertTrue(call.lastAttempt.limit.remainingMs() > 100, "it has lasted to its limit");
+        calls.attempt(call);
+      }
+      assertEquals(List.of(here, there), nodesOf(RenewRequest.class));
+      assertEquals(List.of(here, there), nodesOf(ReleaseRequest.class));
+    });
   }
 
   @Test
   void stuckNewWorkEndsBeforeItsLimitBehindALoadBalancer() throws Throwable {
-    whileCompleting(
-        () -> {
-          cluster.nodeIdOffset = 10;
-          answerHere(ListRequest.class, SILENCE);
-          Call<?, ?> work = newWork();
-          assertTrue(fail(work).isTimeout());
-          assertTrue(work.lastAttempt.limit.remainingMs() > 100, "it has lasted to its limit");
-        });
+    whileCompleting(() -> {
+      cluster.nodeIdOffset = 10;
+      answerHere(ListRequest.class, SILENCE);
+      Call<?, ?> work = newWork();
+      assertTrue(fail(work).isTimeout());
+      assertTrue(work.lastAttempt.limit.remainingMs() > 100, "it has lasted to its limit");
+    });
   }
 
   private static Object after(long ms, Object result) {
@@ -288,18 +282,17 @@ class SlowNodeTest {
 
   @Test
   void newWorkStaysAtANodeThatCompletesOtherCalls() throws Throwable {
-    whileCompleting(
-        () -> {
-          var connections = List.copyOf(cluster.connections);
-          answerHere(ListRequest.class, SILENCE);
-          Call<?, ?> work = newWork();
-          assertTrue(fail(work).isTimeout());
-          cluster.script = call -> null;
-          calls.run(work);
-          assertEquals(List.of(here, here), nodesOf(ListRequest.class));
-          assertNodeHasNotFailed();
-          assertTrue(connections.containsAll(cluster.connections));
-        });
+    whileCompleting(() -> {
+      var connections = List.copyOf(cluster.connections);
+      answerHere(ListRequest.class, SILENCE);
+      Call<?, ?> work = newWork();
+      assertTrue(fail(work).isTimeout());
+      cluster.script = call -> null;
+      calls.run(work);
+      assertEquals(List.of(here, here), nodesOf(ListRequest.class));
+      assertNodeHasNotFailed();
+      assertTrue(connections.containsAll(cluster.connections));
+    });
   }
 
   @Test
@@ -316,59 +309,51 @@ class SlowNodeTest {
 
   @Test
   void renewalAndCleanupLeaveASlowNodeWithoutMovingOtherCalls() throws Throwable {
-    whileCompleting(
-        () -> {
-          answerHere(RenewRequest.class, SILENCE);
-          calls.run(renewal());
-          assertEquals(List.of(here, there), nodesOf(RenewRequest.class));
+    whileCompleting(() -> {
+      answerHere(RenewRequest.class, SILENCE);
+      calls.run(renewal());
+      assertEquals(List.of(here, there), nodesOf(RenewRequest.class));
 
-          answerHere(ReleaseRequest.class, SILENCE);
-          var job = CleanupJob.release(RenewItem.getDefaultInstance(), Deadline.after(0), LONG_MS);
-          Executable release =
-              () -> job.attempt(calls, Lane.CLEANUP, new Backoff(Calls.ATTEMPT_MS), job.end);
-          assertThrows(CallFailedException.class, release);
-          release.execute();
-          assertEquals(List.of(here, there), nodesOf(ReleaseRequest.class));
-          assertNodeHasNotFailed();
-        });
+      answerHere(ReleaseRequest.class, SILENCE);
+      var job = CleanupJob.release(RenewItem.getDefaultInstance(), Deadline.after(0), LONG_MS);
+      Executable release =
+          () -> job.attempt(calls, Lane.CLEANUP, new Backoff(Calls.ATTEMPT_MS), job.end);
+      assertThrows(CallFailedException.class, release);
+      release.execute();
+      assertEquals(List.of(here, there), nodesOf(ReleaseRequest.class));
+      assertNodeHasNotFailed();
+    });
   }
 
   @Test
   void waiterOutlastsALateProbeUntilItsNodeCompletesNoCalls() throws Throwable {
-    whileCompleting(
-        () -> {
-          cluster.script =
-              call ->
-                  call.node() == here && !(call.request() instanceof InspectRequest)
-                      ? SILENCE
-                      : null;
-          Threads.daemon("waiter", new FutureTask<>(() -> calls.run(waiter()))).start();
-          eventually(() -> !nodesOf(StatusRequest.class).isEmpty());
-          eventually(Deadline.after(2_000)::hasPassed);
-          assertEquals(List.of(here), nodesOf(StatusRequest.class));
-          assertEquals(List.of(here), nodesOf(AcquireRequest.class));
-        });
-    eventually(
-        () -> {
-          calls.tick();
-          return nodesOf(AcquireRequest.class).contains(there);
-        });
+    whileCompleting(() -> {
+      cluster.script =
+          call ->
+              call.node() == here && !(call.request() instanceof InspectRequest) ? SILENCE : null;
+      Threads.daemon("waiter", new FutureTask<>(() -> calls.run(waiter()))).start();
+      eventually(() -> !nodesOf(StatusRequest.class).isEmpty());
+      eventually(Deadline.after(2_000)::hasPassed);
+      assertEquals(List.of(here), nodesOf(StatusRequest.class));
+      assertEquals(List.of(here), nodesOf(AcquireRequest.class));
+    });
+    eventually(() -> {
+      calls.tick();
+      return nodesOf(AcquireRequest.class).contains(there);
+    });
   }
 
   @Test
   void completedCallsExcuseNoProbeBehindALoadBalancer() throws Throwable {
-    whileCompleting(
-        () -> {
-          cluster.nodeIdOffset = 10;
-          nodeInUse();
-          cluster.script =
-              call ->
-                  call.node() == here && !(call.request() instanceof InspectRequest)
-                      ? SILENCE
-                      : null;
-          assertTrue(fail(waiter()).isTimeout());
-          assertTrue(cluster.requests(StatusRequest.class).size() <= 2);
-        });
+    whileCompleting(() -> {
+      cluster.nodeIdOffset = 10;
+      nodeInUse();
+      cluster.script =
+          call ->
+              call.node() == here && !(call.request() instanceof InspectRequest) ? SILENCE : null;
+      assertTrue(fail(waiter()).isTimeout());
+      assertTrue(cluster.requests(StatusRequest.class).size() <= 2);
+    });
   }
 
   @Test

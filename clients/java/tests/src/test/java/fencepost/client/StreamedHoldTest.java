@@ -58,10 +58,9 @@ class StreamedHoldTest {
 
   private static List<PipelineRequest> operations(FakeStream stream, String resource) {
     return stream.requests.stream()
-        .filter(
-            request ->
-                request.getAcquire().getResource().equals(resource)
-                    || request.getRelease().getResource().equals(resource))
+        .filter(request ->
+            request.getAcquire().getResource().equals(resource)
+                || request.getRelease().getResource().equals(resource))
         .toList();
   }
 

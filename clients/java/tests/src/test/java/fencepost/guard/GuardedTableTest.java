@@ -146,9 +146,8 @@ class GuardedTableTest {
             "token", () -> TABLE.update(connection, 0, KEY, Map.of()),
             "key", () -> TABLE.update(connection, 1, Map.of(), Map.of()),
             "values", () -> TABLE.update(connection, 1, KEY, Map.of("Fencing_Token", 0)))
-        .forEach(
-            (field, call) ->
-                assertEquals(field, assertThrows(InvalidArgumentException.class, call).field()));
+        .forEach((field, call) ->
+            assertEquals(field, assertThrows(InvalidArgumentException.class, call).field()));
   }
 
   @Test
@@ -162,9 +161,8 @@ class GuardedTableTest {
             "request", () -> FencingFilter.sequencer(null),
             "response", () -> FencingFilter.refuse(null, new StaleTokenException(1, 2)),
             "stale", () -> FencingFilter.refuse(null, null))
-        .forEach(
-            (field, call) ->
-                assertEquals(field, assertThrows(InvalidArgumentException.class, call).field()));
+        .forEach((field, call) ->
+            assertEquals(field, assertThrows(InvalidArgumentException.class, call).field()));
   }
 
   @Test

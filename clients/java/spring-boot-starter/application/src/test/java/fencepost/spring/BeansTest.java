@@ -49,13 +49,12 @@ class BeansTest {
     var job = new LockConfiguration(Instant.now(), "job", Duration.ofHours(1), Duration.ZERO);
     runner
         .withPropertyValues("fencepost.holder=billing")
-        .run(
-            context -> {
-              var lock = context.getBean(LockProvider.class).lock(job).orElseThrow();
-              assertThat(cluster.client().holders("job").next().orElseThrow().holder())
-                  .contains("billing:");
-              lock.unlock();
-            });
+        .run(context -> {
+          var lock = context.getBean(LockProvider.class).lock(job).orElseThrow();
+          assertThat(cluster.client().holders("job").next().orElseThrow().holder())
+              .contains("billing:");
+          lock.unlock();
+        });
   }
 
   @Test
@@ -65,16 +64,15 @@ class BeansTest {
     runner
         .withBean(PlatformTransactionManager.class, () -> manager)
         .withPropertyValues("fencepost.guard.table=MARKS", "fencepost.guard.issuer=prod")
-        .run(
-            context -> {
-              SpringGuard guard = context.getBean(SpringGuard.class);
-              try (Lease lease = context.getBean(FencepostClient.class).hold("a")) {
-                assertThatThrownBy(() -> guard.fenced(lease, () -> {}))
-                    .isInstanceOf(ForeignTokenException.class);
-              }
-              guard.fenced(new Sequencer(7, "a", Optional.of("prod")), () -> {});
-              assertThat(jdbc.queryForObject("SELECT token FROM MARKS", Long.class)).isEqualTo(7);
-            });
+        .run(context -> {
+          SpringGuard guard = context.getBean(SpringGuard.class);
+          try (Lease lease = context.getBean(FencepostClient.class).hold("a")) {
+            assertThatThrownBy(() -> guard.fenced(lease, () -> {}))
+                .isInstanceOf(ForeignTokenException.class);
+          }
+          guard.fenced(new Sequencer(7, "a", Optional.of("prod")), () -> {});
+          assertThat(jdbc.queryForObject("SELECT token FROM MARKS", Long.class)).isEqualTo(7);
+        });
   }
 
   @Test
@@ -95,12 +93,11 @@ class BeansTest {
                 (proxy, method, arguments) -> method.invoke(manager, arguments));
     runner
         .withBean(PlatformTransactionManager.class, () -> unsupported)
-        .run(
-            context -> {
-              assertThat(context).hasNotFailed();
-              assertThatThrownBy(() -> context.getBean(SpringGuard.class))
-                  .hasMessageContaining("JpaTransactionManager");
-            });
+        .run(context -> {
+          assertThat(context).hasNotFailed();
+          assertThatThrownBy(() -> context.getBean(SpringGuard.class))
+              .hasMessageContaining("JpaTransactionManager");
+        });
   }
 
   @Test
@@ -110,11 +107,10 @@ class BeansTest {
         .withBean("b", PlatformTransactionManager.class, () -> manager)
         .withBean("c", FencepostClient.class, () -> cluster.client())
         .withBean("d", FencepostClient.class, () -> cluster.client())
-        .run(
-            context ->
-                assertThat(context)
-                    .doesNotHaveBean(SpringGuard.class)
-                    .doesNotHaveBean(LockProvider.class));
+        .run(context ->
+            assertThat(context)
+                .doesNotHaveBean(SpringGuard.class)
+                .doesNotHaveBean(LockProvider.class));
   }
 
   @Test
@@ -128,15 +124,14 @@ class BeansTest {
         .withBean(MarksTable.class, () -> new MarksTable())
         .withBean(SpringGuard.class, () -> new SpringGuard(manager))
         .withBean("fencepostMetrics", Listener.class, () -> event -> {})
-        .run(
-            context ->
-                assertThat(context)
-                    .hasSingleBean(ClientOptions.class)
-                    .hasSingleBean(FencepostClient.class)
-                    .hasSingleBean(LockProvider.class)
-                    .hasSingleBean(MarksTable.class)
-                    .hasSingleBean(SpringGuard.class)
-                    .hasSingleBean(Listener.class));
+        .run(context ->
+            assertThat(context)
+                .hasSingleBean(ClientOptions.class)
+                .hasSingleBean(FencepostClient.class)
+                .hasSingleBean(LockProvider.class)
+                .hasSingleBean(MarksTable.class)
+                .hasSingleBean(SpringGuard.class)
+                .hasSingleBean(Listener.class));
   }
 
   @Test
@@ -152,11 +147,10 @@ class BeansTest {
     runner
         .withBean("a", Listener.class, () -> throwing)
         .withBean("b", Listener.class, () -> throwing::onEvent)
-        .run(
-            context -> {
-              context.getBean(FencepostClient.class).hold("a").close();
-              assertThat(heard.await(60, SECONDS)).isTrue();
-            });
+        .run(context -> {
+          context.getBean(FencepostClient.class).hold("a").close();
+          assertThat(heard.await(60, SECONDS)).isTrue();
+        });
   }
 
   /** Needs the client, and uses it before the start is complete. */
@@ -182,12 +176,11 @@ class BeansTest {
             runner.withBean(FencepostClient.class, () -> cluster.client()))) {
       application
           .withBean(Audit.class)
-          .run(
-              context -> {
-                Audit audit = context.getBean(Audit.class);
-                context.close();
-                assertThat(audit.heard).containsExactly(Event.Kind.ACQUIRED, Event.Kind.RELEASED);
-              });
+          .run(context -> {
+            Audit audit = context.getBean(Audit.class);
+            context.close();
+            assertThat(audit.heard).containsExactly(Event.Kind.ACQUIRED, Event.Kind.RELEASED);
+          });
     }
   }
 

@@ -37,25 +37,19 @@ class MonitoringTest {
     runner
         .withBean(MeterRegistry.class, () -> registry)
         .withPropertyValues("fencepost.timeout=1s", "management.health.fencepost.enabled=true")
-        .run(
-            context -> {
-              var client = context.getBean(FencepostClient.class);
-              Object indicator = context.getBean("fencepostHealthIndicator");
-              cluster.occupy("job");
-              assertThatThrownBy(() -> client.hold("job")).isInstanceOf(NotAcquiredException.class);
-              assertThat(health(indicator)).startsWith("UP");
-              cluster.setAvailable(false);
-              assertThatThrownBy(() -> client.hold("job")).isInstanceOf(CallFailedException.class);
-              assertThat(health(indicator)).startsWith("DOWN");
-            });
+        .run(context -> {
+          var client = context.getBean(FencepostClient.class);
+          Object indicator = context.getBean("fencepostHealthIndicator");
+          cluster.occupy("job");
+          assertThatThrownBy(() -> client.hold("job")).isInstanceOf(NotAcquiredException.class);
+          assertThat(health(indicator)).startsWith("UP");
+          cluster.setAvailable(false);
+          assertThatThrownBy(() -> client.hold("job")).isInstanceOf(CallFailedException.class);
+          assertThat(health(indicator)).startsWith("DOWN");
+        });
     assertThat(List.of("busy", "unavailable", "other"))
-        .map(
-            reason ->
-                registry
-                    .get("fencepost.client.not.acquired")
-                    .tag("reason", reason)
-                    .counter()
-                    .count())
+        .map(reason ->
+            registry.get("fencepost.client.not.acquired").tag("reason", reason).counter().count())
         .containsExactly(1.0, 1.0, 0.0);
   }
 

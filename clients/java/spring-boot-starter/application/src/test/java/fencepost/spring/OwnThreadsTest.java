@@ -68,14 +68,13 @@ class OwnThreadsTest {
         .withConfiguration(AutoConfigurations.of(metrics))
         .withBean(Exporter.class, () -> exporter, bean -> bean.setDestroyMethodName(""))
         .withBean(MemoryCluster.class, () -> cluster)
-        .run(
-            context -> {
-              Lease job =
-                  context
-                      .getBean(FencepostClient.class)
-                      .hold("job", HoldOptions.defaults().withAtMost(Duration.ofHours(1)));
-              CompletableFuture.delayedExecutor(500, MILLISECONDS).execute(job::close);
-            });
+        .run(context -> {
+          Lease job =
+              context
+                  .getBean(FencepostClient.class)
+                  .hold("job", HoldOptions.defaults().withAtMost(Duration.ofHours(1)));
+          CompletableFuture.delayedExecutor(500, MILLISECONDS).execute(job::close);
+        });
     assertThat(exporter.released).isOne();
   }
 
@@ -94,16 +93,15 @@ class OwnThreadsTest {
     runner
         .withPropertyValues("spring.lifecycle.timeout-per-shutdown-phase=100ms")
         .withBean(FencepostClient.class, () -> cluster.client())
-        .run(
-            context -> {
-              Lease lease = context.getBean(FencepostClient.class).hold("job");
-              context.close();
-              assertThatThrownBy(lease::check)
-                  .isInstanceOf(LeaseLostException.class)
-                  .hasMessageContaining("shutdown");
-              assertThatThrownBy(() -> cluster.client().hold("job"))
-                  .isInstanceOf(NotAcquiredException.class);
-            });
+        .run(context -> {
+          Lease lease = context.getBean(FencepostClient.class).hold("job");
+          context.close();
+          assertThatThrownBy(lease::check)
+              .isInstanceOf(LeaseLostException.class)
+              .hasMessageContaining("shutdown");
+          assertThatThrownBy(() -> cluster.client().hold("job"))
+              .isInstanceOf(NotAcquiredException.class);
+        });
   }
 
   @Test
@@ -111,14 +109,13 @@ class OwnThreadsTest {
     runner
         .withPropertyValues("spring.lifecycle.timeout-per-shutdown-phase=0s")
         .withBean(MemoryCluster.class, () -> cluster)
-        .run(
-            context -> {
-              try (Lease lease = context.getBean(FencepostClient.class).hold("job")) {
-                context.stop();
-                context.start();
-                lease.check();
-              }
-            });
+        .run(context -> {
+          try (Lease lease = context.getBean(FencepostClient.class).hold("job")) {
+            context.stop();
+            context.start();
+            lease.check();
+          }
+        });
   }
 
   @Test

@@ -59,26 +59,24 @@ class ShutdownTest {
         .withUserConfiguration(executor)
         .withPropertyValues(properties)
         .withBean(MemoryCluster.class, () -> MemoryCluster.isolated())
-        .run(
-            context -> {
-              FencepostClient client = context.getBean(FencepostClient.class);
-              Lease lease = client.hold("job");
-              var started = new CountDownLatch(1);
-              var lost = new CompletableFuture<Boolean>();
-              lease.onLost(loss -> lost.complete(true));
-              Runnable task =
-                  () -> {
-                    started.countDown();
-                    lost.completeOnTimeout(false, 500, MILLISECONDS).join();
-                    lease.close();
-                  };
-              var result = CompletableFuture.runAsync(task, context.getBean(Executor.class));
-              assertThat(started.await(60, SECONDS)).isTrue();
+        .run(context -> {
+          FencepostClient client = context.getBean(FencepostClient.class);
+          Lease lease = client.hold("job");
+          var started = new CountDownLatch(1);
+          var lost = new CompletableFuture<Boolean>();
+          lease.onLost(loss -> lost.complete(true));
+          Runnable task =
+              () -> {
+                started.countDown();
+                lost.completeOnTimeout(false, 500, MILLISECONDS).join();
+                lease.close();
+              };
+          var result = CompletableFuture.runAsync(task, context.getBean(Executor.class));
+          assertThat(started.await(60, SECONDS)).isTrue();
 
-              context.close();
-              assertThat(result).isCompleted();
-              assertThatThrownBy(() -> client.hold("job"))
-                  .isInstanceOf(ClientClosedException.class);
-            });
+          context.close();
+          assertThat(result).isCompleted();
+          assertThatThrownBy(() -> client.hold("job")).isInstanceOf(ClientClosedException.class);
+        });
   }
 }

@@ -50,11 +50,10 @@ class UnlockedJobsTest {
       runner
           .withUserConfiguration(Scheduling.class)
           .withBean("scheduled", jobs)
-          .run(
-              app ->
-                  assertThat(app)
-                      .getFailure()
-                      .hasMessageContainingAll("scheduled.report", "add @EnableSchedulerLock"));
+          .run(app ->
+              assertThat(app)
+                  .getFailure()
+                  .hasMessageContainingAll("scheduled.report", "add @EnableSchedulerLock"));
     }
   }
 
