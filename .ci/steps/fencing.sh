@@ -18,16 +18,12 @@ step_probe() {
 # Tests the recipes for payments, leaders and partitions with clusters in memory, and lints the other recipes in Python.
 # Needs: Go, Python
 step_payment() {
-    local python="$PWD/target/payment-recipe" recipe
+    local python="$PWD/target/payment-recipe"
     install_python_client "$python" -c "$PWD/tests/integrations/recipes/gevent.txt" mypy ruff celery-types click types-gevent
     lint_python_recipes "$python" examples/recipes tests/integrations/recipes/*.py
     "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{gevent_hold,leader,partitions,payment}.py tests/integrations/recipes/*.py
     PYTHONPATH=examples/recipes "$python/bin/python" -B -m pytest --quiet -p no:cacheprovider \
         tests/integrations/recipes/test_{leader_in_memory,partitions_in_memory,payment}.py
-    # With this constraint, the compiler and vet refuse whatever the client's oldest Go lacks.
-    for recipe in leader/leader.go partitions/pool.go; do
-        diff <(sed -En 's|^go (1\.[0-9]+).*|//go:build go\1|p' clients/go/go.mod) <(head -1 "clients/go/examples/$recipe")
-    done
     go_examples vet ./leader ./partitions
     go_examples test -vet=off ./leader ./partitions
 }

@@ -1,5 +1,3 @@
-//go:build go1.26
-
 package fencepost
 
 import (
@@ -7,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -89,7 +88,7 @@ func TestFirstCallAfterAConflictSucceeds(t *testing.T) {
 func TestConflictIsCheckedOnceASecondAtItsNodes(t *testing.T) {
 	pinned.simulate(t, repairedAt(0, time.Hour, []int{3}, answersAgain), func(f *fake) {
 		f.provokeConflict()
-		var callers waitGroup
+		var callers sync.WaitGroup
 		for range 20 {
 			callers.Go(func() {
 				for range 50 {

@@ -119,7 +119,7 @@ func (c *clientCredentials) loadToken(texts []string) error {
 	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return invalid("AccessTokenFile", "must contain one token and nothing else")
 	}
-	c.token.Store(pointerTo(func() string { return token }))
+	c.token.Store(new(func() string { return token }))
 	return nil
 }
 

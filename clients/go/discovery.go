@@ -101,7 +101,7 @@ func (c *knownCluster) noteOrigin(n *node, header *pb.ResponseHeader) {
 	if id := header.GetClusterId(); id == c.pinned {
 		n.foreignID.Store(nil)
 	} else if c.pinned != "" && id != "" {
-		n.foreignID.Store(pointerTo(id))
+		n.foreignID.Store(new(id))
 		// A corrected proxy or load balancer sends only new connections to the pinned cluster.
 		if n.redialedAt.markUnlessWithin(conflictCheckInterval) {
 			n.replaceConnection(false)
@@ -247,7 +247,7 @@ type answer struct {
 // for running lookups, because they may lead to the known cluster.
 func (c *knownCluster) survey(timeout time.Duration, isUrgent bool, only []*node) <-chan answer {
 	answers := make(chan answer)
-	var group waitGroup
+	var group sync.WaitGroup
 	ask := func(n *node) {
 		if only != nil && !slices.Contains(only, n) {
 			return

@@ -85,7 +85,7 @@ func (e *endpoint) update() {
 			n.isLearned = e.isLearned
 			i, nodes = len(nodes), append(nodes, n)
 		}
-		nodes[i].listedAt.Store(pointerTo(e.started))
+		nodes[i].listedAt.Store(new(e.started))
 	}
 	e.nodes = nodes
 }

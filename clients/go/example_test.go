@@ -205,8 +205,7 @@ func ExampleClient_Resume() {
 			fmt.Println("rebuilding", lease.Resource())
 			return nil
 		})
-		var refusal *fencepost.TicketRefusedError
-		if errors.As(err, &refusal) {
+		if refusal, ok := errors.AsType[*fencepost.TicketRefusedError](err); ok {
 			fmt.Println("refused:", refusal.Reason)
 		} else if err != nil {
 			log.Fatal(err)
@@ -323,8 +322,7 @@ func ExampleLease_RunningOut() {
 		}
 		return nil
 	})
-	var lost *fencepost.LostError
-	if errors.As(err, &lost) {
+	if lost, ok := errors.AsType[*fencepost.LostError](err); ok {
 		fmt.Println("lost:", lost.Reason)
 	}
 	// Output:

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -147,7 +148,16 @@ func addressesOf(nodes ...int) (ips []string) {
 	return ips
 }
 
-// run starts the nodes for a test, which must close the client.
+func simulate(t *testing.T, script func(*exchange), test func(*fake)) {
+	setup{}.simulate(t, script, test)
+}
+
+// simulate runs a test in simulated time, so that it can assert exact times.
+func (s setup) simulate(t *testing.T, script func(*exchange), test func(*fake)) {
+	synctest.Test(t, func(t *testing.T) { s.run(t, script, test) })
+}
+
+// run starts the nodes and a client for a test.
 func (s setup) run(t *testing.T, script func(*exchange), test func(*fake)) {
 	f := &fake{T: t, start: time.Now(), script: script, counts: map[string]int{}}
 	if s.config.Endpoints == nil {
@@ -188,6 +198,8 @@ func (s setup) run(t *testing.T, script func(*exchange), test func(*fake)) {
 		return &link{conn, func() bool { return number <= f.forgotten.Load() || number == f.broken.Load() }, s.latency, nil, sync.OnceFunc(func() { f.closes.Add(1) })}, err
 	}})
 	f.wantError(err, nil)
+	defer time.Sleep(time.Minute) // Lets gRPC's goroutines end.
+	defer f.Close()
 	test(f)
 }
 

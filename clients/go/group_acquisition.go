@@ -71,13 +71,13 @@ func (h *hold) acquireFree(ctx context.Context, resources []string, deadline tim
 func (h *hold) tryAll(ctx context.Context, resources []string, deadline time.Time) (tries []*groupTry, failed *groupTry) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var group waitGroup
+	var group sync.WaitGroup
 	var first sync.Once
 	for _, resource := range resources {
 		try := &groupTry{hold: h.forConcurrentRequest(), lease: h.newLease(resource, h.ttl, func(error) {})}
 		tries = append(tries, try)
 		group.Go(func() {
-			try.err = try.hold.obtainBy(ctx, try.lease, 0, pointerTo(deadline))
+			try.err = try.hold.obtainBy(ctx, try.lease, 0, new(deadline))
 			// A quota may have room again when the turn of this resource comes.
 			if try.err != nil && !errors.Is(try.err, ErrNotAcquired) && !isLimitRefusal(try.err) {
 				first.Do(func() { failed = try })

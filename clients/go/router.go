@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,12 +22,12 @@ const outdatedRound = 4
 // recent is the time of an event, if there was one.
 type recent struct{ atomic.Pointer[time.Time] }
 
-func (r *recent) mark() { r.Store(pointerTo(time.Now())) }
+func (r *recent) mark() { r.Store(new(time.Now())) }
 
 // markUnlessWithin succeeds for one caller in each interval.
 func (r *recent) markUnlessWithin(interval time.Duration) bool {
 	last := r.Load()
-	return (last == nil || time.Since(*last) >= interval) && r.CompareAndSwap(last, pointerTo(time.Now()))
+	return (last == nil || time.Since(*last) >= interval) && r.CompareAndSwap(last, new(time.Now()))
 }
 
 func (r *recent) within(duration time.Duration) bool {
@@ -197,7 +198,7 @@ func (r *router) close() {
 	r.disconnect()
 	closed := make(chan struct{})
 	go func() {
-		var group waitGroup
+		var group sync.WaitGroup
 		for _, n := range r.allNodes() {
 			group.Go(n.close)
 		}

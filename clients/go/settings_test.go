@@ -1,5 +1,3 @@
-//go:build go1.26
-
 package fencepost
 
 import (
@@ -96,7 +94,7 @@ func TestSingleCallsAreSetByAVariable(t *testing.T) {
 }
 
 func TestEmptyVariablesAndEndpointsAreIgnored(t *testing.T) {
-	for _, name := range strings.Fields("ENDPOINTS TIMEOUT CLUSTER_ID HOLDER CA CERT KEY ACCESS_TOKEN_FILE SINGLE_CALLS FOLLOW_MEMBERS") {
+	for name := range strings.FieldsSeq("ENDPOINTS TIMEOUT CLUSTER_ID HOLDER CA CERT KEY ACCESS_TOKEN_FILE SINGLE_CALLS FOLLOW_MEMBERS") {
 		t.Setenv("FENCEPOST_"+name, "")
 	}
 	config, err := ConfigFromEnv()
@@ -228,7 +226,7 @@ func TestUnreadableCAOfAJoinedFileIsRefused(t *testing.T) {
 }
 
 func TestErrorsHideAMisplacedToken(t *testing.T) {
-	for _, name := range strings.Fields("ENDPOINTS TIMEOUT SINGLE_CALLS FOLLOW_MEMBERS") {
+	for name := range strings.FieldsSeq("ENDPOINTS TIMEOUT SINGLE_CALLS FOLLOW_MEMBERS") {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("FENCEPOST_"+name, "fencepost_"+strings.Repeat("5e", 32))
 			_, err := FromEnv()

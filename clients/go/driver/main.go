@@ -78,18 +78,15 @@ func (c command) emit(event string, f fields) {
 
 func (c command) fail(err error) {
 	f := fields{"message": err.Error(), "temporary": fencepost.IsTemporary(err)}
-	var refusal *fencepost.TicketRefusedError
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*fencepost.TicketRefusedError](err); ok {
 		f["reason"] = refusal.Reason
 		c.emit("refused", f)
 		return
 	}
 	f["kind"], f["effect"] = "failed", false
-	var invalid *fencepost.InvalidError
-	var call *fencepost.CallError
-	if errors.As(err, &invalid) {
+	if invalid, ok := errors.AsType[*fencepost.InvalidError](err); ok {
 		f["kind"], f["field"] = "invalid", invalid.Field
-	} else if errors.As(err, &call) {
+	} else if call, ok := errors.AsType[*fencepost.CallError](err); ok {
 		f["code"], f["effect"] = int(call.GRPCStatus().Code()), call.CanHaveHadEffect()
 	} else if errors.Is(err, fencepost.ErrClosed) {
 		f["kind"] = "closed"
@@ -342,11 +339,9 @@ func forEach(prefix string, count int, f func(resource string) error) error {
 	var group sync.WaitGroup
 	errs := make([]error, count)
 	for i := range count {
-		group.Add(1)
-		go func() {
-			defer group.Done()
+		group.Go(func() {
 			errs[i] = f(prefix + strconv.Itoa(i))
-		}()
+		})
 	}
 	group.Wait()
 	return cmp.Or(errs...)
