@@ -8,7 +8,7 @@
     <dependency>
       <groupId>org.apache.zookeeper</groupId>
       <artifactId>zookeeper</artifactId>
-      <version>3.9.7</version>
+      <version>3.10.0</version>
     </dependency>
     <!-- Only servers need the others, so ZooKeeper does not bring them. The versions are those in its parent POM. -->
     <dependency>
@@ -31,7 +31,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>

@@ -36,13 +36,13 @@
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
       <artifactId>jackson-annotations</artifactId>
-      <version>${jackson.version}</version>
+      <version>${jackson-annotations.version}</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
       <groupId>org.checkerframework</groupId>
       <artifactId>checker-qual</artifactId>
-      <version>3.49.5</version>
+      <version>4.5.0</version>
       <scope>provided</scope>
     </dependency>
     <!-- Only for JpaGuard and SpringGuard. These are the older of the two supported major versions. -->

@@ -28,18 +28,20 @@
       <plugin>
         <groupId>io.github.ascopes</groupId>
         <artifactId>protobuf-maven-plugin</artifactId>
-        <!-- Later versions need Maven 3.9. -->
-        <version>3.10.3</version>
+        <version>5.1.14</version>
         <configuration>
-          <!-- The version of protobuf-java that grpc-protobuf depends on. -->
-          <protocVersion>3.25.9</protocVersion>
-          <binaryMavenPlugins>
-            <binaryMavenPlugin>
+          <!--
+            The version of protobuf-java that grpc-protobuf depends on. Generated code refuses an older
+            runtime than its generator, and Spring Boot chooses the runtime for its applications.
+          -->
+          <protoc>3.25.9</protoc>
+          <plugins>
+            <plugin kind="binary-maven">
               <groupId>io.grpc</groupId>
               <artifactId>protoc-gen-grpc-java</artifactId>
               <version>${grpc.version}</version>
-            </binaryMavenPlugin>
-          </binaryMavenPlugins>
+            </plugin>
+          </plugins>
           <sourceDirectories>
             <sourceDirectory>${project.basedir}/../../../proto</sourceDirectory>
           </sourceDirectories>

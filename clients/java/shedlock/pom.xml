@@ -20,7 +20,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-core</artifactId>
-      <version>7.2.1</version>
+      <version>7.12.0</version>
     </dependency>
   </dependencies>
 </project>

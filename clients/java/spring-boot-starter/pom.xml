@@ -27,7 +27,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-spring</artifactId>
-      <version>7.2.1</version>
+      <version>7.12.0</version>
       <!-- Spring Boot chooses the version of Spring. -->
       <exclusions>
         <exclusion>
@@ -71,7 +71,7 @@
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
       <artifactId>jackson-annotations</artifactId>
-      <version>${jackson.version}</version>
+      <version>${jackson-annotations.version}</version>
       <scope>provided</scope>
     </dependency>
   </dependencies>

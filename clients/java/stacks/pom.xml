@@ -6,9 +6,9 @@
   <description>The class path of the stacks and their tests. Spring Boot chooses the versions.</description>
   <properties>
     <boot.version>4.2.1</boot.version>
-    <shedlock.version>7.2.1</shedlock.version>
-    <mybatis.version>3.5.19</mybatis.version>
-    <mybatis-spring.version>4.0.0</mybatis-spring.version>
+    <shedlock.version>7.12.0</shedlock.version>
+    <mybatis.version>3.6.0</mybatis.version>
+    <mybatis-spring.version>4.1.0</mybatis-spring.version>
   </properties>
   <dependencyManagement>
     <dependencies>
@@ -214,12 +214,12 @@
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>exec-maven-plugin</artifactId>
-        <version>3.5.0</version>
+        <version>3.8.1</version>
       </plugin>
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>versions-maven-plugin</artifactId>
-        <version>2.18.0</version>
+        <version>2.26.1</version>
       </plugin>
     </plugins>
   </build>

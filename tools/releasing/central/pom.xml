@@ -22,7 +22,7 @@
       <plugin>
         <groupId>org.sonatype.central</groupId>
         <artifactId>central-publishing-maven-plugin</artifactId>
-        <version>0.10.0</version>
+        <version>0.12.0</version>
         <configuration>
           <publishingServerId>portal</publishingServerId>
           <excludeArtifacts>central,upload</excludeArtifacts>

@@ -9,12 +9,12 @@
       <plugin>
         <groupId>org.flywaydb</groupId>
         <artifactId>flyway-maven-plugin</artifactId>
-        <version>11.14.1</version>
+        <version>13.15.0</version>
         <dependencies>
           <dependency>
             <groupId>org.flywaydb</groupId>
             <artifactId>flyway-database-postgresql</artifactId>
-            <version>11.14.1</version>
+            <version>13.15.0</version>
           </dependency>
           <dependency>
             <groupId>org.postgresql</groupId>

@@ -128,7 +128,7 @@ public final class HoldOptions {
 
   /** Returns the TTL to ask for. */
   long leaseMs() {
-    long defaultMs = Math.min(DEFAULT_TTL_MS, Math.max(atMostMs, DEFAULT_TTL_MIN_MS));
+    long defaultMs = Math.clamp(atMostMs, DEFAULT_TTL_MIN_MS, DEFAULT_TTL_MS);
     return Math.max(ttlMs == 0 ? defaultMs : ttlMs, atLeastMs);
   }
 

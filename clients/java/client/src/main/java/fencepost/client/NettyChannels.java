@@ -6,6 +6,8 @@ import io.grpc.ChannelCredentials;
 import io.grpc.ManagedChannelBuilder;
 import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import io.grpc.netty.shaded.io.netty.channel.EventLoopGroup;
+import io.grpc.netty.shaded.io.netty.channel.MultiThreadIoEventLoopGroup;
+import io.grpc.netty.shaded.io.netty.channel.nio.NioIoHandler;
 import io.grpc.netty.shaded.io.netty.channel.socket.nio.NioSocketChannel;
 import io.grpc.netty.shaded.io.netty.util.concurrent.DefaultThreadFactory;
 import java.net.InetSocketAddress;
@@ -44,12 +46,9 @@ final class NettyChannels extends NetworkChannels {
     NettyChannelBuilder.forAddress(InetSocketAddress.createUnresolved("localhost", 1), tls);
   }
 
-  // The successor of this class is missing if the application uses an older gRPC.
-  @SuppressWarnings("deprecation")
   private static EventLoopGroup newLoop() {
-    var group =
-        new io.grpc.netty.shaded.io.netty.channel.nio.NioEventLoopGroup(
-            1, new DefaultThreadFactory("fencepost-network", true));
+    var threads = new DefaultThreadFactory("fencepost-network", true);
+    var group = new MultiThreadIoEventLoopGroup(1, threads, NioIoHandler.newFactory());
     try {
       group.execute(() -> {}); // starts the thread
       return group;

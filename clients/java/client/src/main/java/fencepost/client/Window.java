@@ -21,8 +21,6 @@ import java.util.concurrent.CountDownLatch;
  *
  * <p>It is open until a node fails or reports congestion, so that it costs a healthy cluster no
  * round trip. Then it can double or halve in one round trip, and it opens again once no call waits.
- *
- * <p>Callers wait outside its monitor, which would pin a virtual thread.
  */
 final class Window {
   /**

@@ -57,10 +57,10 @@ record MarkStatements(
       }
       if (previous == null
           || previous.resource().equals(token.resource())
-          || batches.get(batches.size() - 1).size() == dialect.marksPerStatement()) {
+          || batches.getLast().size() == dialect.marksPerStatement()) {
         batches.add(new ArrayList<>());
       }
-      batches.get(batches.size() - 1).add(token);
+      batches.getLast().add(token);
       previous = token;
     }
     return batches;

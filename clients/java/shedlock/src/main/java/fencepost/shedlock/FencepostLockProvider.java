@@ -198,10 +198,7 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
       }
     }
 
-    /**
-     * Succeeds during an outage, while the lease lasts. After one exception, KeepAliveLockProvider
-     * would silently stop extending.
-     */
+    /** Succeeds during an outage, while the lease lasts. */
     private Optional<SimpleLock> doExtend(LockConfiguration extended) {
       checkAtLeast(extended);
       try {

@@ -52,8 +52,7 @@ class AcquisitionTest {
   }
 
   private AcquireRequest lastAcquire() {
-    List<AcquireRequest> acquires = acquires();
-    return acquires.get(acquires.size() - 1);
+    return acquires().getLast();
   }
 
   /** Answers all copies of the first request, and expects a new one of the same holder. */

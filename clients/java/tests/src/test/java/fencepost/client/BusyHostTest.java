@@ -206,14 +206,14 @@ class BusyHostTest {
     Channels channels =
         (endpoint, address) -> {
           opened.add(network.open(endpoint, address));
-          return opened.get(opened.size() - 1);
+          return opened.getLast();
         };
     try (var log = new Log("io.grpc.internal.ManagedChannelImpl");
         var client = new FencepostClient(options, options.endpoints, channels)) {
       Lease lease = client.elect("r", HOUR);
       // gRPC runs this callback in its synchronization context.
       opened
-          .get(opened.size() - 1)
+          .getLast()
           .notifyWhenStateChanged(
               ConnectivityState.SHUTDOWN,
               () -> {

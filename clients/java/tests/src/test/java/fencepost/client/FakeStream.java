@@ -34,7 +34,7 @@ final class FakeStream implements StreamObserver<PipelineRequest> {
   }
 
   PipelineRequest last() {
-    return requests.get(requests.size() - 1);
+    return requests.getLast();
   }
 
   synchronized void answer(PipelineRequest request) {

@@ -79,7 +79,7 @@ class PipelineTest {
   }
 
   private FakeStream newest() {
-    return cluster.streams.get(cluster.streams.size() - 1);
+    return cluster.streams.getLast();
   }
 
   private FakeStream open() throws Exception {

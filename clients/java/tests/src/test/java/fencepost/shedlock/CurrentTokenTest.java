@@ -100,10 +100,12 @@ class CurrentTokenTest {
     var timer =
         new ScheduledThreadPoolExecutor(1) {
           @Override
-          public ScheduledFuture<?> scheduleAtFixedRate(
-              Runnable extension, long delay, long period, TimeUnit unit) {
-            extensions.add(extension);
-            return super.scheduleAtFixedRate(extension, delay, period, unit);
+          public ScheduledFuture<?> schedule(Runnable task, long delay, TimeUnit unit) {
+            // The timer also schedules the tasks that it runs at once.
+            if (delay > 0) {
+              extensions.add(task);
+            }
+            return super.schedule(task, delay, unit);
           }
         };
     tasks = new KeepAliveLockProvider(provider, timer);
