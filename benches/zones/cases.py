@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from statistics import median
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import load
 import machine
@@ -30,8 +30,6 @@ SETTLE_SECONDS = 2
 MOST_OTHER_CORES = 0.25
 # How often a case may run while they use more. So one short burst does not spoil a whole run.
 MOST_ATTEMPTS = 5
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -66,7 +64,7 @@ class Run:
             self.report.disturbances.append(message)
         return measured
 
-    def undisturbed(self, what: str, measure: Callable[[], T]) -> T:
+    def undisturbed[T](self, what: str, measure: Callable[[], T]) -> T:
         """Measures a case, and repeats that while other programs use the machine.
 
         Only their CPU time decides which attempt counts, and never the result.

@@ -1,6 +1,5 @@
 """Three zones. Each is a network namespace, whose only way out is the delay line."""
 
-import ctypes
 import fcntl
 import itertools
 import os
@@ -19,8 +18,7 @@ ZONES = (1, 2, 3)
 NEAR_ZONES = (1, 2)
 FAR_ZONE = 3
 
-# From <sched.h> and <linux/if_tun.h>.
-CLONE_NEWNET = 0x40000000
+# From <linux/if_tun.h>.
 TUNSETIFF = 0x400454CA
 IFF_TUN, IFF_NO_PI = 0x0001, 0x1000
 
@@ -39,10 +37,10 @@ class Network:
         self._namespaces: dict[int, int] = {}
         devices = []
         for zone in ZONES:
-            _call_libc("unshare", CLONE_NEWNET)
+            _enter_new_namespace()
             self._namespaces[zone] = _current_namespace()
             devices.append(_create_device(zone))
-            _call_libc("setns", self._home, CLONE_NEWNET)
+            os.setns(self._home, os.CLONE_NEWNET)
         program = Path(__file__).with_name("delay_line.py")
         # With its priority, busy nodes do not lengthen the round trips.
         command = ["nice", "-n", "-15", sys.executable, str(program), *map(str, devices)]
@@ -54,11 +52,11 @@ class Network:
     @contextmanager
     def inside(self, zone: int) -> Iterator[None]:
         """Sockets and processes that this thread creates meanwhile belong to the zone."""
-        _call_libc("setns", self._namespaces[zone], CLONE_NEWNET)
+        os.setns(self._namespaces[zone], os.CLONE_NEWNET)
         try:
             yield
         finally:
-            _call_libc("setns", self._home, CLONE_NEWNET)
+            os.setns(self._home, os.CLONE_NEWNET)
 
     def set_round_trips(self, near_ms: float, far_ms: float | None) -> None:
         """Sets the round trip between the near zones, and to the far one. `None` cuts that off."""
@@ -89,11 +87,12 @@ def _current_namespace() -> int:
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY)
 
 
-def _call_libc(function: str, *arguments: int) -> None:
-    """Python has `os.unshare` and `os.setns` only from version 3.12."""
-    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
-        reason = os.strerror(ctypes.get_errno())
-        raise InvalidError(f"{function} failed: {reason}. Network namespaces need root.")
+def _enter_new_namespace() -> None:
+    try:
+        os.unshare(os.CLONE_NEWNET)
+    except OSError as error:
+        message = f"unshare failed: {error.strerror}. Network namespaces need root."
+        raise InvalidError(message) from None
 
 
 def _create_device(zone: int) -> int:

@@ -6,7 +6,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 # The limit of every wait, in seconds. It only has to end a run that hangs.
 PATIENCE = 90
@@ -14,14 +14,12 @@ PATIENCE = 90
 # Starts a program that ends with this process, even if this one is killed.
 TIED = ("setpriv", "--pdeathsig", "KILL")
 
-T = TypeVar("T")
-
 
 class InvalidError(Exception):
     """A case has no valid result."""
 
 
-def wait_for(what: str, attempt: Callable[[], T | None]) -> T:
+def wait_for[T](what: str, attempt: Callable[[], T | None]) -> T:
     """Repeats `attempt` until its result is true, and returns that."""
     deadline = time.monotonic() + PATIENCE
     while not (result := attempt()):

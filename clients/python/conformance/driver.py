@@ -244,7 +244,7 @@ class Driver:
             fail("not_acquired", error)
         except fencepost.TicketRefusedError as error:
             fail("refused", error, reason=error.reason)
-        except (fencepost.HoldCancelledError, asyncio.CancelledError):
+        except fencepost.HoldCancelledError, asyncio.CancelledError:
             emit("cancelled", id=id)
         except fencepost.LeaseLostError as error:
             was_waiting = op in ("hold_shared", "hold_exclusive") and not self.blocks[id].leases

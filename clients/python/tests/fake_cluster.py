@@ -52,7 +52,7 @@ def hang(context):
 
 
 class Call(NamedTuple):
-    node: "FakeNode"
+    node: FakeNode
     request: Any
     time: float
 

@@ -89,7 +89,7 @@ class _SkippingLoop(Loop):
 
 
 class _Connection(GrpcConnection):
-    def __init__(self, node: Node, simulation: "Simulation") -> None:
+    def __init__(self, node: Node, simulation: Simulation) -> None:
         super().__init__(node)
         self._simulation = simulation
 

@@ -92,7 +92,7 @@ def test_busy_lock_has_no_error_but_a_failure_has(cluster, client, heard):
 def test_cancelled_task_has_not_acquired(memory, heard):
     async def main():
         async with memory.client(listener=heard.append) as client:
-            with pytest.raises(asyncio.TimeoutError):
+            with pytest.raises(TimeoutError):
                 await asyncio.wait_for(client.elect("r").__aenter__(), 0.05)
 
     memory.occupy("r")

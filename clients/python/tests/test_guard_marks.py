@@ -28,8 +28,7 @@ from fencepost.guard.dbapi import araise_mark, fenced, raise_mark
 from fencepost.testing import MemoryCluster
 
 MODES = [{"isolation_level": level} for level in ("", "IMMEDIATE", None)]
-if sys.version_info >= (3, 12):
-    MODES += [{"autocommit": True}, {"autocommit": False}]
+MODES += [{"autocommit": True}, {"autocommit": False}]
 
 
 def fence(token, resource="r", issuer="prod"):

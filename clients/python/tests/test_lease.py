@@ -110,6 +110,7 @@ def test_unexpected_error_does_not_strand_a_batch(client, clock, monkeypatch, ca
     eventually(lambda: "KeyError" in caplog.text)
 
 
+@pytest.mark.filterwarnings("ignore:.*get_event_loop_policy:DeprecationWarning")
 def test_client_does_not_use_the_loop_of_the_application_policy(client, monkeypatch):
     monkeypatch.setattr(asyncio.get_event_loop_policy(), "new_event_loop", lambda: None)
     with client.hold("r") as lease:

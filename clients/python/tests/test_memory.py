@@ -5,7 +5,6 @@ import contextlib
 import gc
 import inspect
 import socket
-import sys
 import time
 
 import pytest
@@ -130,10 +129,8 @@ class Account:
     def merge(self, other: Account, fee: Decimal = 0) -> Account:
         return other
 """
-    # Before 3.14, Python itself needs this import for such annotations.
-    header = "from __future__ import annotations" if sys.version_info < (3, 14) else ""
     names = {"client": client}
-    exec(header + source, names)
+    exec(source, names)
     merge = names["Account"].merge
     assert merge(None, "other") == "other"
     assert inspect.getfullargspec(merge).args == ["self", "other", "fee"]

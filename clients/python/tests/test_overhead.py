@@ -138,7 +138,7 @@ def test_scheduled_job_and_cancellation_pass_the_starts_of_a_batch(
             held_back.append(callback)
 
     async def give_up() -> None:
-        with pytest.raises(asyncio.TimeoutError):
+        with pytest.raises(TimeoutError):
             await asyncio.wait_for(client.hold("r").aacquire(), 0.01)
 
     held_back: list[object] = []

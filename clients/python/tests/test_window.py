@@ -51,7 +51,7 @@ def test_frozen_cluster_gets_few_calls(
 ) -> None:
     async def hold(after: float) -> None:
         await _clock.sleep(after)
-        with suppress(asyncio.TimeoutError):
+        with suppress(TimeoutError):
             await asyncio.wait_for(simulation.hold(wait), patience)
 
     simulation.run(simulation.inspect())
@@ -163,7 +163,7 @@ def test_queued_candidates_report_an_outage(simulation: Simulation) -> None:
     async def campaign(number: int) -> None:
         budget = Budget(NEVER)
         budget.outage = OutageWatch(10, lambda *_: reported.add(number))
-        with suppress(asyncio.TimeoutError):
+        with suppress(TimeoutError):
             await asyncio.wait_for(simulation.calls.call(pb.AcquireRequest, budget, wait=60), 15)
 
     reported: set[int] = set()
@@ -238,7 +238,7 @@ def with_backlog(each: Exchange) -> float:
 
 def test_waiters_keep_their_permits_at_a_node_with_a_backlog(simulation: Simulation) -> None:
     async def wait() -> None:
-        with suppress(asyncio.TimeoutError):
+        with suppress(TimeoutError):
             await asyncio.wait_for(simulation.hold(wait=60), 0.49)
 
     simulation.script = with_backlog
@@ -250,7 +250,7 @@ def test_waiters_keep_their_permits_at_a_node_with_a_backlog(simulation: Simulat
 def test_callers_that_give_up_cannot_flood_a_node_with_a_backlog(simulation: Simulation) -> None:
     async def inspect(after: float) -> None:
         await _clock.sleep(after)
-        with suppress(asyncio.TimeoutError):
+        with suppress(TimeoutError):
             await asyncio.wait_for(simulation.inspect(), 0.05)
 
     simulation.script = with_backlog

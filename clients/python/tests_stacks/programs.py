@@ -19,7 +19,7 @@ class Step(NamedTuple):
     number: int
     # Whether the program catches the errors of the application and of constraints in this step.
     is_caught: bool
-    body: "list[Step]"
+    body: list[Step]
 
     @property
     def key(self) -> int:

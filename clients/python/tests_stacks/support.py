@@ -48,7 +48,7 @@ def fence(token, resource="r"):
     return Fence(token=token, resource=resource, issuer="prod")
 
 
-def install_triggers(db: "Database", *options: str) -> None:
+def install_triggers(db: Database, *options: str) -> None:
     """Applies the output of `fencepost guard sql` in PostgreSQL or SQLite."""
     dialect = "sqlite" if db.dialect == "sqlite" else "postgres"
     command = [os.environ["FENCEPOST_BINARY"], "guard", "sql", "--dialect", dialect, *options]

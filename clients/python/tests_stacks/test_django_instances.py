@@ -40,7 +40,7 @@ class ListField(models.TextField):
     def from_db_value(self, value: str, *_: object) -> list[str]:
         return (value or "").split()
 
-    def get_prep_value(self, value: list[str]) -> str:
+    def get_prep_value(self, value: Any) -> str:
         return " ".join(value)
 
 

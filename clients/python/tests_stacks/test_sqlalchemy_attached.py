@@ -3,7 +3,7 @@
 import pickle
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -202,7 +202,7 @@ def test_version_counter_and_subclass(engine: Engine, entry: str, kind: Any, err
 def test_value_that_the_database_has_converted_is_accepted(engine: Engine) -> None:
     Others.metadata.create_all(engine)
     with Session(engine, expire_on_commit=False) as session, session.begin():
-        visit = add(session, Visit(id=1, time=datetime(2020, 1, 1, tzinfo=timezone.utc)))
+        visit = add(session, Visit(id=1, time=datetime(2020, 1, 1, tzinfo=UTC)))
     for is_outdated in False, True:
         with refused("time", is_outdated), Session(engine) as session, fenced(session, fence(5)):
             session.merge(visit).time = datetime(2021, 1, 1)

@@ -1,7 +1,6 @@
 """The Python packages. After a replacement, the module and the command are still `fencepost`."""
 
 import re
-
 import tomllib
 
 from .files import Files, quoted

@@ -1,7 +1,6 @@
 """The crates. A renamed crate keeps the name of its library, so no `use` changes."""
 
 import re
-
 import tomllib
 
 from .files import Files, quoted

@@ -5,7 +5,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, Literal, NoReturn, ParamSpec, TypeVar, overload
+from typing import Any, Literal, NoReturn, overload
 
 from . import _clock, _settings, _validate
 from ._admission import admitting
@@ -42,8 +42,6 @@ __all__ = [
     "current_lease",
 ]
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 # The client's thread limits the time of closing. This only covers a thread that is blocked.
 _CLOSE_MARGIN = 10.0
@@ -332,7 +330,7 @@ class Client:
         return await self._arun(TicketSearch(resource, owner))
 
     @overload
-    def locked(
+    def locked[**P, R](
         self,
         resource: str | Callable[..., str],
         *,
@@ -347,7 +345,7 @@ class Client:
     ) -> Callable[[Callable[P, R]], Callable[P, R]]: ...
 
     @overload
-    def locked(
+    def locked[**P](
         self,
         resource: str | Callable[..., str],
         *,
@@ -501,34 +499,34 @@ class Client:
         """`close` for asyncio."""
         await finish(self._runtime.close(own_blocks(blocks_thread=False)))
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    async def __aenter__(self) -> "Client":
+    async def __aenter__(self) -> Client:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
-    def __copy__(self) -> "Client":
+    def __copy__(self) -> Client:
         return self
 
-    def __deepcopy__(self, _: object) -> "Client":
+    def __deepcopy__(self, _: object) -> Client:
         return self
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a Client cannot be pickled; create one in the other process")
 
-    def _run(self, operation: Operation[R]) -> R:
+    def _run[R](self, operation: Operation[R]) -> R:
         require_waiting()
         self._runtime.start(operation)
         operation.result.wait()
         return operation.result.get()
 
-    async def _arun(self, operation: Operation[R]) -> R:
+    async def _arun[R](self, operation: Operation[R]) -> R:
         self._runtime.start(operation)
         await operation.result.await_done()
         return operation.result.get()

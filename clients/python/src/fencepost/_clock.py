@@ -44,7 +44,7 @@ class Instant(NamedTuple):
     # safe, and the monotonic clock covers a step back. `since` ignores NaN.
     with_suspend: float
 
-    def since(self, earlier: "Instant") -> float:
+    def since(self, earlier: Instant) -> float:
         return max(self.monotonic - earlier.monotonic, self.with_suspend - earlier.with_suspend)
 
 

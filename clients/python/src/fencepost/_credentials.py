@@ -103,7 +103,7 @@ def _read(path: File) -> bytes | str:
             return file.read(_FILE_BYTES_MAX + 1)
     except OSError as error:
         return f"cannot read the file: {error.strerror}"
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return "must be the path of a file"
 
 

@@ -2,7 +2,7 @@
 
 import functools
 import inspect
-import sys
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, contextmanager
 from contextvars import ContextVar
@@ -70,17 +70,9 @@ def decorate(function: Any, new_hold: Callable[..., Hold], skip_if_busy: bool) -
     wrapper: Any = functools.update_wrapper(acall if is_async else call, function)
     # Celery checks the arguments of `delay` with a function that ignores `__wrapped__`.
     if inspect.isfunction(function):
-        wrapper.__signature__ = _signature(function)
-    return wrapper
-
-
-def _signature(function: Callable[..., Any]) -> inspect.Signature:
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
         # An annotation may name a class that is defined later, or only for the type checker.
-        return inspect.signature(function, annotation_format=Format.FORWARDREF)
-    return inspect.signature(function)
+        wrapper.__signature__ = inspect.signature(function, annotation_format=Format.FORWARDREF)
+    return wrapper
 
 
 @contextmanager

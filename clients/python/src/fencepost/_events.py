@@ -57,14 +57,14 @@ class EventQueue:
     def close(self) -> None:
         self._notifier.close()
 
-    def emit(self, event: Event, lease: "LeaseEvents | None" = None) -> None:
+    def emit(self, event: Event, lease: LeaseEvents | None = None) -> None:
         with suppress(MemoryError):
             if self._notifier.backlog() < _QUEUE_MAX:
                 self._notifier.put(partial(self._deliver, event, lease))
             else:
                 self._warn("the listener is too slow; events are dropped")
 
-    def _deliver(self, event: Event, lease: "LeaseEvents | None") -> None:
+    def _deliver(self, event: Event, lease: LeaseEvents | None) -> None:
         if lease:
             # One thread can end a lease while another reports its renewal, or its end too.
             if lease.is_end_delivered:

@@ -8,7 +8,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
-from typing import Generic, TypeVar
 
 from . import _clock, _operation, _settings, _validate
 from ._blocks import enter_block
@@ -22,8 +21,6 @@ from ._runtime import ParentClient
 from ._threads import can_wait, require_waiting
 from .guard._locked_marks import current_caller
 
-T = TypeVar("T")
-
 _NOT_ENTERED = (
     "the hold of {} was never entered, so it has locked nothing;"
     " use it in `with` or `async with` or call its `acquire`,"
@@ -31,7 +28,7 @@ _NOT_ENTERED = (
 )
 
 
-class BaseHold(ABC, Generic[T]):
+class BaseHold[T](ABC):
     """Holds locks during one block, which gets a `T`."""
 
     _grants: list[Grant]

@@ -63,16 +63,16 @@ class Holders:
         self._is_closed = True
         self._stop()
 
-    def __enter__(self) -> "Holders":
+    def __enter__(self) -> Holders:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def __iter__(self) -> "Holders":
+    def __iter__(self) -> Holders:
         return self
 
-    def __aiter__(self) -> "Holders":
+    def __aiter__(self) -> Holders:
         return self
 
     def __next__(self) -> CurrentHolder | None:

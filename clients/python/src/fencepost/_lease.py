@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from contextvars import copy_context
 from functools import partial
-from typing import ParamSpec, Protocol
+from typing import Protocol
 
 from . import _clock, _validate
 from ._errors import CallFailedError, FencepostError, LeaseLostError
@@ -30,8 +30,6 @@ from ._promise import Promise
 from ._stalls import Stalls
 from ._threads import defer, require_real_threads, require_waiting
 from .guard._fence import Fence
-
-P = ParamSpec("P")
 
 
 class Grant:
@@ -270,7 +268,7 @@ class Lease:
         pending.start()
         return pending.cancel
 
-    def _notifier(self, callback: Callable[P, object]) -> Callable[P, None]:
+    def _notifier[**P](self, callback: Callable[P, object]) -> Callable[P, None]:
         """Returns a function that starts `callback` in a new thread, or in the holder's loop."""
         _validate.callback(callback)
         # The client's thread keeps `notify`, which must not keep the client reachable.
@@ -282,7 +280,7 @@ class Lease:
                 try:
                     require_real_threads()
                     threading.Thread(target=call, daemon=True).start()
-                except (RuntimeError, FencepostError):  # The holder must still stop.
+                except RuntimeError, FencepostError:  # The holder must still stop.
                     defer(call)
             else:
                 with suppress(RuntimeError):  # The loop is closed, so the block has stopped.
@@ -343,10 +341,10 @@ class Lease:
     def __repr__(self) -> str:
         return f"<Lease of {self.resource!r} with token {self.token}>"
 
-    def __copy__(self) -> "Lease":
+    def __copy__(self) -> Lease:
         return self
 
-    def __deepcopy__(self, _: object) -> "Lease":
+    def __deepcopy__(self, _: object) -> Lease:
         return self
 
     def __reduce__(self) -> tuple[object, ...]:

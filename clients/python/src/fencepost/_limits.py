@@ -42,7 +42,7 @@ class Limits:
         at_most: Duration | None,
         timeout: Duration | None,
         keep_after_failure: bool = False,
-    ) -> "Limits":
+    ) -> Limits:
         if not isinstance(keep_after_failure, bool):
             reason = f"must be a bool, not {type(keep_after_failure).__name__}"
             raise InvalidArgumentError("keep_after_failure", reason)
@@ -61,7 +61,7 @@ class Limits:
             raise InvalidArgumentError("at_most", reason)
         return limits
 
-    def copy(self) -> "Limits":
+    def copy(self) -> Limits:
         """Returns the same options for another hold. `dataclasses.replace` is much slower."""
         return Limits(self.at_least, self.at_most, self.timeout, self.keep_after_failure)
 

@@ -19,9 +19,9 @@ class Loop(asyncio.BaseEventLoop):
     The standard loop wakes up through a socket. Test libraries forbid that, libraries for green
     threads replace it, and a forked child shares it with its parent.
 
-    `_selector`, `_process_events` and `_write_to_self` are private hooks of asyncio, and the same
-    in Python 3.10 to 3.14. Without the first two, the loop raises an error. Without the last, it
-    would hang, so the constructor tests it.
+    `_selector`, `_process_events` and `_write_to_self` are private hooks of asyncio. Without the
+    first two, the loop raises an error. Without the last, it would hang, so the constructor tests
+    it.
     """
 
     def __init__(self) -> None:

@@ -51,7 +51,7 @@ class Probe:
 class Connection(ABC):
     """Carries attempts to one node. A retired one finishes its calls, but gets no new ones."""
 
-    def __init__(self, node: "Node") -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self.is_retired = False
         self.is_closed = False
@@ -105,7 +105,7 @@ class Connection(ABC):
         except AttemptError:  # The other calls notice a dead node.
             await _clock.sleep(PROBE_SECONDS)
 
-    def become_extra(self, main: "Connection") -> None:
+    def become_extra(self, main: Connection) -> None:
         """Restricts a new connection to long calls, which cannot show how the node is doing."""
         self.is_extra, self.progress, self._header = True, main.progress, main._header
 
@@ -191,7 +191,7 @@ class Node:
         endpoint: str,
         address: str,
         credentials: Credentials | None,
-        connect: Callable[["Node"], Connection],
+        connect: Callable[[Node], Connection],
     ) -> None:
         self.endpoint = endpoint
         self.address = address

@@ -11,7 +11,7 @@ from ._promise import Promise
 
 class _Grant(Protocol):
     ttl: float
-    notices: "dict[Notice, None]"
+    notices: dict[Notice, None]
     wake_timer: Callable[[], None] | None
 
     def margin(self) -> float: ...

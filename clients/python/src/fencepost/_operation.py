@@ -4,7 +4,7 @@ import asyncio
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from ._call import Calls
 from ._claims import Claims
@@ -15,8 +15,6 @@ from ._lease import Grant
 from ._promise import Promise
 from ._renewer import Renewer
 from ._slot_callers import SlotCallers
-
-T = TypeVar("T")
 
 # How long a caller waits for the cleanup: after it has cancelled, and after a failure.
 CANCELLED_SECONDS = 0.25
@@ -35,7 +33,7 @@ class Services(NamedTuple):
     prefix_watches: set[asyncio.Task[None]]
 
 
-class Operation(ABC, Generic[T]):
+class Operation[T](ABC):
     """Work that can be stopped, followed by a cleanup that cannot. Its methods run in the loop.
 
     `finished` is done when the cleanup is, or when the caller has waited long enough for it. An
@@ -65,7 +63,7 @@ class Operation(ABC, Generic[T]):
     def can_have_had_effect(self) -> bool:
         return False
 
-    def report_end(self, events: EventQueue, error: Exception | None) -> None:
+    def report_end(self, events: EventQueue, error: Exception | None) -> None:  # noqa: B027
         """Emits the events that are still missing. It can be called again."""
 
     def stop(self, reason: FencepostError, patience: float = math.inf) -> None:
@@ -84,7 +82,7 @@ class Operation(ABC, Generic[T]):
         self.stop(ClientClosedError(CLOSED))
         return False
 
-    def abandon(self, services: Services) -> None:
+    def abandon(self, services: Services) -> None:  # noqa: B027
         """Ends an operation whose work has outlasted `close`, and lets its locks expire."""
 
     def hurry(self, patience: float) -> None:

@@ -11,13 +11,11 @@ from _thread import allocate_lock  # Stays real if gevent or eventlet patch `thr
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from . import _clock
 from ._loop import wake
 from ._threads import can_wait, is_main_thread, log_error
-
-T = TypeVar("T")
 
 # A waiter that misses its notification would hang, so that outlasts a short lack of memory.
 _NOTIFY_ATTEMPTS = 50
@@ -27,7 +25,7 @@ _NOTIFY_PAUSE = 0.02
 _SIGNAL_SECONDS = 0.25
 
 
-class Promise(Generic[T]):
+class Promise[T]:
     """The first call of `set` or `fail` is final."""
 
     __slots__ = ("_listeners", "_state")

@@ -11,7 +11,7 @@ from ._hold import Hold
 from ._holding import Holding, Terms
 from ._lease import Grant
 from ._limits import Limits
-from ._operation import Operation, Services, T
+from ._operation import Operation, Services
 from ._runtime import ParentClient
 from ._ticket import Ticket
 from .v1 import issuer_pb2 as pb
@@ -85,7 +85,7 @@ class _Resumption(Acquisition):
         raise _refusal(self.resource, outcome.ended.how)
 
 
-class _TicketCall(Operation[T]):
+class _TicketCall[T](Operation[T]):
     def __init__(self, ticket: str, timeout: float) -> None:
         super().__init__()
         self._ticket = Ticket.parse(ticket)

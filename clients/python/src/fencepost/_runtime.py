@@ -146,7 +146,7 @@ class Runtime:
         worker = self._workers.get(os.getpid())
         return worker.services.cleanup.answered_at if worker else -math.inf
 
-    def _start_worker(self) -> "_Worker":
+    def _start_worker(self) -> _Worker:
         try:
             started = _Worker(self._settings, self._transport, self._listener)
         except RuntimeError as error:

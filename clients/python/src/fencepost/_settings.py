@@ -114,7 +114,7 @@ def unique_holder(start: str | None) -> str:
 def _process_name(pid: int) -> str:
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):  # The user of a container may have no name.
+    except KeyError, OSError:  # The user of a container may have no name.
         user = "unknown"
     return re.sub(r"[^\w@:.-]", "", f"{user:.16}@{socket.gethostname():.16}:{pid}")
 

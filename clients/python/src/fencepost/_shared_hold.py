@@ -4,7 +4,7 @@ from typing import NoReturn
 
 from ._errors import InvalidArgumentError
 from ._exclusive_lease import ExclusiveLease
-from ._hold import BaseHold, Hold, T
+from ._hold import BaseHold, Hold
 from ._holding import Holding, Terms
 from ._lease import Lease
 from ._limits import Duration, Limits
@@ -24,7 +24,7 @@ _FINAL_SLASH = (
 )
 
 
-class _SideHold(BaseHold[T]):
+class _SideHold[T](BaseHold[T]):
     def __init__(
         self,
         client: ParentClient,

@@ -79,7 +79,7 @@ class StallRenewer:
                 try:
                     require_real_threads()
                     spawn_without_waiting(partial(self._run, number, nodes))
-                except (RuntimeError, MemoryError, FencepostError):
+                except RuntimeError, MemoryError, FencepostError:
                     self._running.discard(number)
         return not missing
 
@@ -117,9 +117,9 @@ class StallRenewer:
         with gate.blocking_call():
             never_finalized.add(channel := open_channel(node.address, node.endpoint, tls))
         try:
-            renew = IssuerStub(channel).Renew
+            with gate.blocking_call():  # A stub registers its methods with gRPC.
+                renew = IssuerStub(channel).Renew
             while (batch := self._next_batch()) and not node.closed:
-                # Older versions of gRPC read a response only once this thread has the GIL again.
                 # The leases that are not due yet depend on this thread too.
                 timeout = min(grant.ttl for grant in [*batch, *self._grants()]) / 4
                 with gate.blocking_call(cancel=channel.close):

@@ -29,7 +29,7 @@ _FLUSH_SECONDS = 1.0
 class _ThreadState(threading.local):
     is_essential = False
     has_started = False
-    notifier: "Notifier | None" = None
+    notifier: Notifier | None = None
 
 
 _current = _ThreadState()

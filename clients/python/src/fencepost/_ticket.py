@@ -23,7 +23,7 @@ class Ticket(NamedTuple):
         return json.dumps(fields, ensure_ascii=False, separators=(",", ":"))
 
     @staticmethod
-    def parse(text: object) -> "Ticket":
+    def parse(text: object) -> Ticket:
         fields = _fields(text)
         try:
             digits = fields.get("token")
@@ -57,7 +57,7 @@ def _fields(text: object) -> dict[str, object]:
         raise _invalid(f"must have at most {_BYTES_MAX} bytes, not {size}")
     try:
         fields = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = None
     if not isinstance(fields, dict):
         raise _invalid("it is not a JSON object")

@@ -52,7 +52,7 @@ class Permit:
 
     __slots__ = ("generation", "has_left", "lane", "turn", "window")
 
-    def __init__(self, window: "Window", lane: Lane) -> None:
+    def __init__(self, window: Window, lane: Lane) -> None:
         self.window = window
         self.lane = lane
         self.generation = -1  # until it is admitted

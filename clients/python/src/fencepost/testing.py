@@ -1,7 +1,7 @@
 """Tests without a cluster."""
 
 from datetime import timedelta
-from typing import TYPE_CHECKING
+from typing import Self
 
 from . import _settings, _validate
 from ._client import Client
@@ -11,10 +11,6 @@ from ._memory import MemoryTransport
 from .guard._errors import MEMORY_ISSUER
 
 __all__ = ["MemoryCluster"]
-
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 class MemoryCluster:
@@ -27,7 +23,7 @@ class MemoryCluster:
         self._transport = transport
 
     @classmethod
-    def isolated(cls, issuer: str = MEMORY_ISSUER) -> "Self":
+    def isolated(cls, issuer: str = MEMORY_ISSUER) -> Self:
         """Returns a cluster whose tokens are below all real ones.
 
         They increase across all such clusters, so a guarded table can outlast one. The issuer is

@@ -3,11 +3,9 @@
 import re
 import warnings
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._errors import TransactionError
-
-_T = TypeVar("_T")
 
 NO_TRANSACTION = "raising a mark needs a transaction; begin one, or use the block `fenced`"
 IN_SAVEPOINT = (
@@ -63,12 +61,12 @@ def refuse_write(statement: object, database: object) -> None:
         )
 
 
-class Block(Generic[_T]):
+class Block[T]:
     """A fenced transaction. Enter it once: with `async with` if the connection is asynchronous."""
 
     def __init__(
         self,
-        manager: AbstractContextManager[_T] | AbstractAsyncContextManager[_T],
+        manager: AbstractContextManager[T] | AbstractAsyncContextManager[T],
         is_sync_message: str = IS_SYNC,
     ) -> None:
         self._manager: Any = manager
@@ -79,17 +77,17 @@ class Block(Generic[_T]):
         if not self._is_used:
             warnings.warn(_NOT_ENTERED, RuntimeWarning, stacklevel=2)
 
-    def __enter__(self) -> _T:
+    def __enter__(self) -> T:
         self._use("__enter__", IS_ASYNC)
-        value: _T = self._manager.__enter__()
+        value: T = self._manager.__enter__()
         return value
 
     def __exit__(self, *error: object) -> None:
         self._manager.__exit__(*error)
 
-    async def __aenter__(self) -> _T:
+    async def __aenter__(self) -> T:
         self._use("__aenter__", self._is_sync_message)
-        value: _T = await self._manager.__aenter__()
+        value: T = await self._manager.__aenter__()
         return value
 
     async def __aexit__(self, *error: object) -> None:

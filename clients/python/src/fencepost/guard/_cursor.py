@@ -5,15 +5,13 @@ import itertools
 import re
 from collections.abc import Generator, Mapping, Sequence
 from contextlib import closing, suppress
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from .._errors import InvalidArgumentError
 
-_T = TypeVar("_T")
-
 # Yields what a cursor's method has returned, and receives its awaited value or error. So `run`
 # and `arun` share all logic.
-Steps = Generator[Any, Any, _T]
+type Steps[T] = Generator[Any, Any, T]
 Row = list[str | None]
 
 

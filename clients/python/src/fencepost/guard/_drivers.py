@@ -28,7 +28,7 @@ _UNKNOWN = 4
 def autocommits(connection: Any, dialect: str) -> bool:
     """Returns whether the driver begins no transactions. An unknown driver counts as such."""
     if dialect == "sqlite":
-        # Since Python 3.12, True or False overrides the isolation level.
+        # In sqlite3, True or False overrides the isolation level.
         mode = getattr(connection, "autocommit", None)
         return mode if isinstance(mode, bool) else connection.isolation_level is None
     if hasattr(connection, "get_autocommit"):

@@ -49,7 +49,7 @@ class Fence:
     @staticmethod
     def from_headers(
         headers: object, *, issuer: str | None = None, resource: str | None = None
-    ) -> "Fence":
+    ) -> Fence:
         """Parses the fencing headers. It compares no tokens: pass the result to a guard.
 
         Args:

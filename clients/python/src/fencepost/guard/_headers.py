@@ -37,7 +37,7 @@ def _pairs(headers: Any) -> list[tuple[object, object]]:
         items = None  # grpc.aio.Metadata iterates over pairs. In old releases, its `items` fails.
     try:
         return [(name, value) for name, value in (items() if items else headers or ())]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         reason = f"must be a mapping or pairs of names and values, not {type(headers).__name__}"
         raise InvalidArgumentError("headers", reason) from None
 

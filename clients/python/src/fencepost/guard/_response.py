@@ -25,6 +25,6 @@ def stale_from_response(response: object, token: Token | int) -> StaleTokenError
         raise InvalidArgumentError("response", reason)
     try:
         required = parse_token(_REQUIRED, select(response.headers, [_REQUIRED])[_REQUIRED])
-    except (KeyError, InvalidArgumentError):
+    except KeyError, InvalidArgumentError:
         return None
     return StaleTokenError(presented, required) if status == 409 and required >= presented else None

@@ -166,7 +166,7 @@ class GuardedTable:
             raise FencepostError(f"the key is not unique: {rows} rows of {self._table} have it")
         try:
             mark = math.ceil(Decimal(row[2] or 0))
-        except (ArithmeticError, ValueError):
+        except ArithmeticError, ValueError:
             raise FencepostError(f"{column} holds {row[2]:.80}, which is not a token") from None
         if mark > token:
             raise StaleTokenError(token, mark)

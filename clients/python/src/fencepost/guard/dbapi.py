@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
-from typing import TypeVar
 
 from ._block import IN_SAVEPOINT, IS_ASYNC, IS_SYNC, NO_TRANSACTION, Block
 from ._cursor import Session, arun, run
@@ -12,15 +11,14 @@ from ._marks import TABLE, Marks, Tokens, abort
 
 __all__ = ["araise_mark", "fenced", "raise_mark"]
 
-_C = TypeVar("_C")
 
 # The ids of the connections whose transaction a block has begun. Some have no weak references.
 _owned: set[int] = set()
 
 
-def fenced(
-    connection: _C, tokens: Tokens, *, table: str = TABLE, issuer: str | None = None
-) -> Block[_C]:
+def fenced[C](
+    connection: C, tokens: Tokens, *, table: str = TABLE, issuer: str | None = None
+) -> Block[C]:
     """Returns a block that begins or joins a transaction, and first raises the marks of `tokens`.
 
     Args:
@@ -70,7 +68,7 @@ def _require_transaction(driver: Driver) -> None:
 
 
 @contextmanager
-def _block(connection: _C, marks: Marks) -> Iterator[_C]:
+def _block[C](connection: C, marks: Marks) -> Iterator[C]:
     driver = driver_of(connection)
     if id(connection) in _owned or driver.has_owner():
         with _aborting(driver):
@@ -90,7 +88,7 @@ def _block(connection: _C, marks: Marks) -> Iterator[_C]:
 
 
 @asynccontextmanager
-async def _ablock(connection: _C, marks: Marks) -> AsyncIterator[_C]:
+async def _ablock[C](connection: C, marks: Marks) -> AsyncIterator[C]:
     driver = Psycopg(connection)
     if driver.has_owner():
         async with _aaborting(driver):

@@ -3,7 +3,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -108,7 +109,7 @@ class StatusResponse(_message.Message):
     backlog: int
     level: int
     level_max: int
-    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., last_log_index: _Optional[int] = ..., committed_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., live_leases: _Optional[int] = ..., floor: _Optional[int] = ..., last_token: _Optional[int] = ..., state_hash: _Optional[str] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., in_touch: bool = ..., waiters: _Optional[int] = ..., waiters_max: _Optional[int] = ..., waiting_calls: _Optional[int] = ..., live_leases_max: _Optional[int] = ..., watchers: _Optional[int] = ..., watchers_max: _Optional[int] = ..., history_oldest_index: _Optional[int] = ..., history_bytes: _Optional[int] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., calls: _Optional[int] = ..., calls_max: _Optional[int] = ..., leases_bytes: _Optional[int] = ..., leases_bytes_max: _Optional[int] = ..., tls_expires_at: _Optional[int] = ..., access_file_hash: _Optional[int] = ..., avoids_leading: bool = ..., is_promoted_automatically: bool = ..., warnings: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., why_no_grants: _Optional[str] = ..., backlog: _Optional[int] = ..., level: _Optional[int] = ..., level_max: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., last_log_index: _Optional[int] = ..., committed_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., live_leases: _Optional[int] = ..., floor: _Optional[int] = ..., last_token: _Optional[int] = ..., state_hash: _Optional[str] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., in_touch: _Optional[bool] = ..., waiters: _Optional[int] = ..., waiters_max: _Optional[int] = ..., waiting_calls: _Optional[int] = ..., live_leases_max: _Optional[int] = ..., watchers: _Optional[int] = ..., watchers_max: _Optional[int] = ..., history_oldest_index: _Optional[int] = ..., history_bytes: _Optional[int] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., calls: _Optional[int] = ..., calls_max: _Optional[int] = ..., leases_bytes: _Optional[int] = ..., leases_bytes_max: _Optional[int] = ..., tls_expires_at: _Optional[int] = ..., access_file_hash: _Optional[int] = ..., avoids_leading: _Optional[bool] = ..., is_promoted_automatically: _Optional[bool] = ..., warnings: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., why_no_grants: _Optional[str] = ..., backlog: _Optional[int] = ..., level: _Optional[int] = ..., level_max: _Optional[int] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ("node_id", "instance_id", "peer_address", "client_address", "voter", "matched_index", "last_contact_ms")
@@ -126,7 +127,7 @@ class Member(_message.Message):
     voter: bool
     matched_index: int
     last_contact_ms: int
-    def __init__(self, node_id: _Optional[int] = ..., instance_id: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., voter: bool = ..., matched_index: _Optional[int] = ..., last_contact_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[int] = ..., instance_id: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., voter: _Optional[bool] = ..., matched_index: _Optional[int] = ..., last_contact_ms: _Optional[int] = ...) -> None: ...
 
 class WhoAmIRequest(_message.Message):
     __slots__ = ()
@@ -146,7 +147,7 @@ class WhoAmIResponse(_message.Message):
     hold: _containers.RepeatedScalarFieldContainer[str]
     admit: _containers.RepeatedScalarFieldContainer[str]
     operate: bool
-    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., caller: _Optional[str] = ..., read: _Optional[_Iterable[str]] = ..., hold: _Optional[_Iterable[str]] = ..., admit: _Optional[_Iterable[str]] = ..., operate: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., caller: _Optional[str] = ..., read: _Optional[_Iterable[str]] = ..., hold: _Optional[_Iterable[str]] = ..., admit: _Optional[_Iterable[str]] = ..., operate: _Optional[bool] = ...) -> None: ...
 
 class RevokeRequest(_message.Message):
     __slots__ = ("resource", "token", "reason")
@@ -174,7 +175,7 @@ class Revoked(_message.Message):
     __slots__ = ("already",)
     ALREADY_FIELD_NUMBER: _ClassVar[int]
     already: bool
-    def __init__(self, already: bool = ...) -> None: ...
+    def __init__(self, already: _Optional[bool] = ...) -> None: ...
 
 class BeginRevocationRequest(_message.Message):
     __slots__ = ("resource", "token", "reason")
@@ -208,7 +209,7 @@ class RevocationPending(_message.Message):
     holder: str
     remaining_ms: int
     already: bool
-    def __init__(self, holder: _Optional[str] = ..., remaining_ms: _Optional[int] = ..., already: bool = ...) -> None: ...
+    def __init__(self, holder: _Optional[str] = ..., remaining_ms: _Optional[int] = ..., already: _Optional[bool] = ...) -> None: ...
 
 class FinalizeRequest(_message.Message):
     __slots__ = ()
@@ -222,7 +223,7 @@ class FinalizeResponse(_message.Message):
     header: _issuer_pb2.ResponseHeader
     level: int
     already: bool
-    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., level: _Optional[int] = ..., already: bool = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_issuer_pb2.ResponseHeader, _Mapping]] = ..., level: _Optional[int] = ..., already: _Optional[bool] = ...) -> None: ...
 
 class RaiseFloorRequest(_message.Message):
     __slots__ = ("above", "beyond_clock")
@@ -230,7 +231,7 @@ class RaiseFloorRequest(_message.Message):
     BEYOND_CLOCK_FIELD_NUMBER: _ClassVar[int]
     above: int
     beyond_clock: bool
-    def __init__(self, above: _Optional[int] = ..., beyond_clock: bool = ...) -> None: ...
+    def __init__(self, above: _Optional[int] = ..., beyond_clock: _Optional[bool] = ...) -> None: ...
 
 class RaiseFloorResponse(_message.Message):
     __slots__ = ("header", "floor")
@@ -312,7 +313,7 @@ class UpdateNodeRequest(_message.Message):
     node_id: int
     peer_address: str
     old_process_gone: bool
-    def __init__(self, node_id: _Optional[int] = ..., peer_address: _Optional[str] = ..., old_process_gone: bool = ...) -> None: ...
+    def __init__(self, node_id: _Optional[int] = ..., peer_address: _Optional[str] = ..., old_process_gone: _Optional[bool] = ...) -> None: ...
 
 class UpdateNodeResponse(_message.Message):
     __slots__ = ("header",)

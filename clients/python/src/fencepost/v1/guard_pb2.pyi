@@ -1,7 +1,8 @@
 from fencepost.v1 import issuer_pb2 as _issuer_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -15,7 +16,7 @@ class AdmitRequest(_message.Message):
     resource: str
     token: int
     once: bool
-    def __init__(self, issuer: _Optional[str] = ..., resource: _Optional[str] = ..., token: _Optional[int] = ..., once: bool = ...) -> None: ...
+    def __init__(self, issuer: _Optional[str] = ..., resource: _Optional[str] = ..., token: _Optional[int] = ..., once: _Optional[bool] = ...) -> None: ...
 
 class AdmitResponse(_message.Message):
     __slots__ = ("header", "admitted", "stale", "foreign", "ahead")

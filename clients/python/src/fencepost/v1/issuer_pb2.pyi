@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -77,7 +78,7 @@ class ResponseHeader(_message.Message):
     node_id: int
     why_no_part: str
     congested: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., issuer: _Optional[str] = ..., applied_index: _Optional[int] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., node_id: _Optional[int] = ..., why_no_part: _Optional[str] = ..., congested: bool = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., issuer: _Optional[str] = ..., applied_index: _Optional[int] = ..., leader: _Optional[_Union[Leader, _Mapping]] = ..., node_id: _Optional[int] = ..., why_no_part: _Optional[str] = ..., congested: _Optional[bool] = ...) -> None: ...
 
 class Leader(_message.Message):
     __slots__ = ("node_id", "address", "term")
@@ -125,7 +126,7 @@ class AcquireRequest(_message.Message):
     asked_at: AskedAt
     wait_ms: int
     accepts_uncommitted: bool
-    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., request_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., asked_at: _Optional[_Union[AskedAt, _Mapping]] = ..., wait_ms: _Optional[int] = ..., accepts_uncommitted: bool = ...) -> None: ...
+    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., request_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., asked_at: _Optional[_Union[AskedAt, _Mapping]] = ..., wait_ms: _Optional[int] = ..., accepts_uncommitted: _Optional[bool] = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
     __slots__ = ("header", "granted", "held", "ended", "left")
@@ -199,7 +200,7 @@ class Granted(_message.Message):
     replayed: bool
     granted_at_unix_ms: int
     uncommitted: bool
-    def __init__(self, token: _Optional[_Union[Token, _Mapping]] = ..., lease_ms: _Optional[int] = ..., after_wait: bool = ..., replayed: bool = ..., granted_at_unix_ms: _Optional[int] = ..., uncommitted: bool = ...) -> None: ...
+    def __init__(self, token: _Optional[_Union[Token, _Mapping]] = ..., lease_ms: _Optional[int] = ..., after_wait: _Optional[bool] = ..., replayed: _Optional[bool] = ..., granted_at_unix_ms: _Optional[int] = ..., uncommitted: _Optional[bool] = ...) -> None: ...
 
 class Held(_message.Message):
     __slots__ = ("holder", "token", "remaining_ms", "queue", "replayed")
@@ -213,7 +214,7 @@ class Held(_message.Message):
     remaining_ms: int
     queue: int
     replayed: bool
-    def __init__(self, holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., remaining_ms: _Optional[int] = ..., queue: _Optional[int] = ..., replayed: bool = ...) -> None: ...
+    def __init__(self, holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., remaining_ms: _Optional[int] = ..., queue: _Optional[int] = ..., replayed: _Optional[bool] = ...) -> None: ...
 
 class Ended(_message.Message):
     __slots__ = ("token", "how")
@@ -245,7 +246,7 @@ class RenewItem(_message.Message):
     token: int
     ttl_ms: int
     finished: bool
-    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., finished: bool = ...) -> None: ...
+    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., finished: _Optional[bool] = ...) -> None: ...
 
 class RenewResponse(_message.Message):
     __slots__ = ("header", "outcomes")
@@ -377,7 +378,7 @@ class Grant(_message.Message):
     expires_at_unix_ms: int
     revocation: Revocation
     finished: bool
-    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., renewals: _Optional[int] = ..., granted_at_unix_ms: _Optional[int] = ..., expires_at_unix_ms: _Optional[int] = ..., revocation: _Optional[_Union[Revocation, _Mapping]] = ..., finished: bool = ...) -> None: ...
+    def __init__(self, resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., renewals: _Optional[int] = ..., granted_at_unix_ms: _Optional[int] = ..., expires_at_unix_ms: _Optional[int] = ..., revocation: _Optional[_Union[Revocation, _Mapping]] = ..., finished: _Optional[bool] = ...) -> None: ...
 
 class Revocation(_message.Message):
     __slots__ = ("reason", "operator")
@@ -481,7 +482,7 @@ class WatchRequest(_message.Message):
     renewals: bool
     progress_ms: int
     pending_revocations: bool
-    def __init__(self, resource: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[_Union[Cursor, _Mapping]] = ..., renewals: bool = ..., progress_ms: _Optional[int] = ..., pending_revocations: bool = ...) -> None: ...
+    def __init__(self, resource: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[_Union[Cursor, _Mapping]] = ..., renewals: _Optional[bool] = ..., progress_ms: _Optional[int] = ..., pending_revocations: _Optional[bool] = ...) -> None: ...
 
 class WatchResponse(_message.Message):
     __slots__ = ("header", "cursor", "events")
@@ -515,4 +516,4 @@ class WatchEvent(_message.Message):
     reason: str
     at_unix_ms: int
     operator: str
-    def __init__(self, kind: _Optional[_Union[WatchEventKind, str]] = ..., resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., lease_ms: _Optional[int] = ..., after_wait: bool = ..., position: _Optional[int] = ..., reason: _Optional[str] = ..., at_unix_ms: _Optional[int] = ..., operator: _Optional[str] = ...) -> None: ...
+    def __init__(self, kind: _Optional[_Union[WatchEventKind, str]] = ..., resource: _Optional[str] = ..., holder: _Optional[str] = ..., token: _Optional[_Union[Token, _Mapping]] = ..., lease_ms: _Optional[int] = ..., after_wait: _Optional[bool] = ..., position: _Optional[int] = ..., reason: _Optional[str] = ..., at_unix_ms: _Optional[int] = ..., operator: _Optional[str] = ...) -> None: ...

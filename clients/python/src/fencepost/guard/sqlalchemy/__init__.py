@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Collection, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, overload
 
 from sqlalchemy import Connection, Engine
 from sqlalchemy.orm import Session, scoped_session
@@ -20,8 +20,6 @@ if TYPE_CHECKING:  # This module needs greenlet.
 
 __all__ = ["araise_mark", "fenced", "include_name", "raise_mark"]
 
-_T = TypeVar("_T")
-
 
 @overload
 def fenced(
@@ -32,15 +30,15 @@ def fenced(
     target: "AsyncEngine", tokens: Tokens, *, table: str = ..., issuer: str | None = ...
 ) -> Block["AsyncConnection"]: ...
 @overload
-def fenced(
-    target: _T,
+def fenced[T](
+    target: T,
     tokens: Tokens,
     *,
     table: str = ...,
     issuer: str | None = ...,
     bind: "Engine | AsyncEngine | None" = ...,
     unfenced: "Collection[Engine | AsyncEngine]" = ...,
-) -> Block[_T]: ...
+) -> Block[T]: ...
 def fenced(
     target: Any,
     tokens: Tokens,

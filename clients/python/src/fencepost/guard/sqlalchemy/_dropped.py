@@ -24,7 +24,7 @@ class _Change:
 
     fingerprint: object
     # The transaction whose commit would have dropped it too, if the session expires its objects.
-    transaction: "ref[object] | None"
+    transaction: ref[object] | None
     # The value that has replaced the changed one.
     reloaded: object = None
 

@@ -103,7 +103,7 @@ def watch_of(handle: Handle) -> Watch:
     return _watches.get(handle) or _watches.setdefault(handle, Watch())
 
 
-def _is_current(transaction: "ref[object] | None", handle: Handle) -> bool:
+def _is_current(transaction: ref[object] | None, handle: Handle) -> bool:
     current = handle.get_transaction()
     return transaction is not None and current is not None and transaction() is current
 
