@@ -34,7 +34,7 @@ step_overload_benchmark() {
     CGO_ENABLED=0 go -C benches/overload/clients vet .
     CGO_ENABLED=0 go -C benches/overload/clients test -vet=off .
     FENCEPOST_TEST_BINARY="$(debug_binary)" MILLICORES=1000 BURST=500 CALLS=800 benches/overload/run
-    CGO_ENABLED=0 go -C clients/go/examples build -o "$PWD/target/overload-drivers/go/driver" "$(go -C clients/go list -m)/driver"
+    CGO_ENABLED=0 go -C clients/go build -o "$PWD/target/overload-drivers/go/driver" ./driver
     FENCEPOST_TEST_BINARY="$(debug_binary)" DRIVERS=target/overload-drivers MILLICORES=250 WORKERS=30 CLIENTS=3 \
         benches/overload/run recovery go/free/freeze-5
 }
