@@ -57,7 +57,7 @@ func compile(directory string) ([]byte, error) {
 		request.ProtoFile = append(request.ProtoFile, protodesc.ToFileDescriptorProto(file))
 		mappings = append(mappings, fmt.Sprintf("M%s=%s", file.Path(), goPackage))
 	}
-	request.Parameter = proto.String(strings.Join(mappings, ","))
+	request.Parameter = new(strings.Join(mappings, ","))
 	return proto.Marshal(request)
 }
 

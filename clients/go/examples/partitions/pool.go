@@ -67,16 +67,14 @@ func (p Pool) Work(ctx context.Context, name string) error {
 
 // keep waits for a lock in the background, and runs work under it. It repeats this until ctx ends.
 func (w *worker) keep(ctx context.Context, resource string, work func(context.Context, *fencepost.Lease) error) {
-	w.holds.Add(1)
-	go func() {
-		defer w.holds.Done()
+	w.holds.Go(func() {
 		for ; ctx.Err() == nil; sleep(ctx, pause) {
 			err := w.Client.Hold(ctx, resource, work, fencepost.WithTTL(w.TTL), fencepost.WithWait(time.Hour))
 			if err != nil && ctx.Err() == nil && !fencepost.IsTemporary(err) {
 				w.stop(err)
 			}
 		}
-	}()
+	})
 }
 
 // followMembers adjusts the worker's share to the members. All its partitions end with the membership.
