@@ -43,11 +43,11 @@ _UNAVAILABLE = 14  # This gRPC status makes an error temporary.
 _ENDED = "the child process that runs the client has ended"
 
 _numbers = itertools.count(1)
-_child: "_Child | None" = None
+_child: _Child | None = None
 
 
 @contextmanager
-def hold(resource: str, *, at_most: float | timedelta, **options: float | timedelta | str | None) -> Iterator["Lease"]:
+def hold(resource: str, *, at_most: float | timedelta, **options: float | timedelta | str | None) -> Iterator[Lease]:
     """Like `Client.hold`, with the same options and errors. Call it from any greenlet, or from a thread without gevent.
 
     `at_most` is required, because the child renews the lease even while this worker is frozen.
@@ -100,7 +100,7 @@ def _client_for_threads() -> fencepost.Client:
 class Lease:
     """A lock that the child holds. Pass it to `fenced`. Several greenlets may use it at once."""
 
-    def __init__(self, child: "_Child", key: int, fence: Fence) -> None:
+    def __init__(self, child: _Child, key: int, fence: Fence) -> None:
         self._child, self._key = child, key
         self.token, self.resource, self.issuer = fence.token, fence.resource, fence.issuer
         self.headers = fence.headers
@@ -154,7 +154,7 @@ class _Child:
         for task in (self._send, self._receive, self._watch):
             gevent.spawn(task)
 
-    def call(self, method: str, *arguments: object) -> "AsyncResult[Any]":
+    def call(self, method: str, *arguments: object) -> AsyncResult[Any]:
         """Starts a method of `_Holds` in the child, without switching greenlets."""
         result: AsyncResult[Any] = AsyncResult()
         if self.end_reason:

@@ -28,7 +28,7 @@ logger = logging.getLogger(__name__)
 def lead(
     client: fencepost.Client,
     resource: str,
-    work: Callable[["Leadership"], None],
+    work: Callable[[Leadership], None],
     *,
     raise_mark: Callable[[Fence], None],
     ttl: float,
@@ -86,7 +86,7 @@ class Leadership:
                 return True
         return False
 
-    def _run(self, work: Callable[["Leadership"], None]) -> None:
+    def _run(self, work: Callable[[Leadership], None]) -> None:
         campaign = threading.Thread(target=self._campaign, daemon=True)
         campaign.start()
         try:

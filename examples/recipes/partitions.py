@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import fencepost
 import psycopg
@@ -25,7 +25,6 @@ from fencepost.guard.dbapi import fenced
 # Between two lists of the members, and between two holds of one lock.
 PAUSE_SECONDS = 1.0
 
-T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
 
@@ -72,7 +71,7 @@ class Worker:
             polling.cancel()
             await asyncio.wait(self._tasks)
 
-    def _spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def _spawn[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a task that `run` waits for, and whose error ends `run`."""
 
         def forget(task: asyncio.Task[T]) -> None:

@@ -43,7 +43,7 @@ install_tools() {
         DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -q -y --no-install-recommends gpg-agent "${missing[@]}"
     fi
     use_conda release-helm-4.2.0 kubernetes-helm=4.2.0
-    use_pypi pypiserver==2.4.3 passlib==1.7.4 twine==7.0.0
+    use_pypi pypiserver==2.4.3 passlib==1.10.0 twine==7.0.0
     local prefix="$tools/cargo-http-registry-$crates_server_version"
     [[ -x "$prefix/bin/cargo-http-registry" ]] ||
         cargo install --quiet --locked --debug --root "$prefix" "cargo-http-registry@$crates_server_version"

@@ -54,7 +54,7 @@ def state_of(pid: int) -> str | None:
     """Returns "T" for a stopped process, "Z" for a zombie, and None if there is no such process."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
 
 
