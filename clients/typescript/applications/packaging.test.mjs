@@ -46,22 +46,31 @@ for (const [name, bundle] of Object.entries(BUNDLERS)) {
   });
 }
 
-test("the oldest TypeScript compiles await using, and an explicit release without its lib", async () => {
-  const options = ["--strict", "--skipLibCheck", "--module", "node16", "--target", "es2022", "--outDir", "build"];
-  await run(tool("tsc"), [...options, "--lib", "es2022,esnext.disposable", "--types", "node", "programs/using.ts"]);
+test("TypeScript compiles await using, and an explicit release without its lib", async () => {
+  const options = [
+    "--strict",
+    "--skipLibCheck",
+    "--module",
+    "nodenext",
+    "--target",
+    "es2025",
+    "--rootDir",
+    "programs",
+    "--outDir",
+    "build",
+  ];
+  await run(tool("tsc"), [...options, "--lib", "es2025,esnext.disposable", "--types", "node", "programs/using.ts"]);
   assert.equal(await run(process.execPath, ["build/using.js"]), "a\nundefined");
-  await run(tool("tsc"), [...options, "--lib", "es2022", "--types", "node", "programs/releasing.ts"]);
+  await run(tool("tsc"), [...options, "--lib", "es2025", "--types", "node", "programs/releasing.ts"]);
   // Node's types declare the symbol too, so this checks the declaration alone.
   const errors = await run(tool("tsc"), [
     "--noEmit",
     "--lib",
-    "es2022,dom",
-    "--typeRoots",
-    "none",
+    "es2025,dom",
     "--module",
-    "node16",
+    "nodenext",
     "--target",
-    "es2022",
+    "es2025",
     "node_modules/fencepost/dist/handle.d.ts",
   ]).catch(String);
   assert.doesNotMatch(errors, /handle\.d\.ts\(/);

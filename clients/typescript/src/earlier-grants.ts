@@ -62,8 +62,7 @@ export class EarlierGrants {
 
   /** Watches and polls at the same time, so that a slow read delays nothing. The polls end when `signal` aborts. */
   async #follow(header: Listing["header"], signal: AbortSignal): Promise<v1.Grant | undefined> {
-    let settle!: () => void;
-    const byEvent = new Promise<void>((resolve) => (settle = resolve));
+    const { promise: byEvent, resolve: settle } = Promise.withResolvers<void>();
     const watch = this.reader.watch(this.steps.prefix, header, (events) => {
       this.#apply(events);
       if (this.#live.size === 0) settle();

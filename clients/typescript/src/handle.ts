@@ -95,22 +95,20 @@ function toHandle<H extends Held>(hold: StartedHold<H>): H & Releaser {
   const release = async () => {
     if (ending) return void (await ending);
     // Listeners of the signal may release too, so `ending` must be set before they run.
-    let settle!: (end: Promise<Error | undefined>) => void;
-    ending = new Promise((resolve) => (settle = resolve));
-    settle(hold.end());
+    const { promise, resolve } = Promise.withResolvers<Error | undefined>();
+    ending = promise;
+    resolve(hold.end());
     const loss = await ending;
     if (loss) throw loss;
   };
   // A second error would wrap that of `check` or `detach` in a SuppressedError. Use of the signal does not show that the block has
   // failed, and disposal cannot see the block's error, so it must throw in all other cases.
   const dispose = () => (hasThrown ? release().catch(() => {}) : release());
-  // Before Node 20.5, compilers use this name.
-  const key: symbol = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");
   return withJson({
     ...hold.held,
     check,
     release,
-    [key]: dispose,
+    [Symbol.asyncDispose]: dispose,
     ...(DETACH in hold.held && { [DETACH]: detach }),
-  }) as unknown as H & Releaser;
+  });
 }

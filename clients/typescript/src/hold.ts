@@ -229,8 +229,8 @@ export class Hold {
     this.#locks.delete(grant.key.resource);
     this.session.unreleased.delete(this);
     // Listeners of the lease's signal may end the hold, so `detachment` must be set before they run.
-    let settle!: (hasTicket: Promise<boolean>) => void;
-    this.detachment = new Promise((resolve) => (settle = resolve));
+    const { promise, resolve: settle } = Promise.withResolvers<boolean>();
+    this.detachment = promise;
     const wasCancelled = signal?.aborted;
     grant.endForDetach();
     // The signal of the lease, and any that follows it, must not cancel the detach that has just aborted it.

@@ -3,10 +3,15 @@
 const tracers = {
   opentelemetry() {
     const { context, propagation, trace } = require("@opentelemetry/api");
+    const { AsyncLocalStorageContextManager } = require("@opentelemetry/context-async-hooks");
+    const { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } = require("@opentelemetry/core");
     const { GrpcInstrumentation } = require("@opentelemetry/instrumentation-grpc");
-    const { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } = require("@opentelemetry/sdk-trace-node");
+    const { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } = require("@opentelemetry/sdk-trace");
     const exporter = new InMemorySpanExporter();
-    new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
+    const propagators = [new W3CTraceContextPropagator(), new W3CBaggagePropagator()];
+    context.setGlobalContextManager(new AsyncLocalStorageContextManager());
+    propagation.setGlobalPropagator(new CompositePropagator({ propagators }));
+    trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }));
     new GrpcInstrumentation();
     return {
       spans: () => exporter.getFinishedSpans().map(({ name }) => name),
