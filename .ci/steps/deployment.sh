@@ -78,7 +78,7 @@ step_compose() {
 install_dotenv_libraries() {
     from_apt systemd-analyze systemd
     python3 -m pip install --quiet --upgrade --target "$tools/dotenv/python" python-dotenv==1.2.5
-    npm install --silent --prefix "$tools/dotenv" dotenv@17.2.3
+    npm install --silent --prefix "$tools/dotenv" dotenv@18.0.10
     GOBIN="$tools/dotenv" go install github.com/joho/godotenv/cmd/godotenv@v1.5.1
 }
 

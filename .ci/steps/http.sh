@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Tests the JSON API, as other tools call it, and the web page.
 
-readonly undici_version=6.29.2
+readonly undici_version=8.14.1
 
 # Checks a node against proto/openapi.yaml, and that all versions of HTTP get the same responses.
 # Needs: root, tools, Python

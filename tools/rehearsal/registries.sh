@@ -4,7 +4,7 @@
 # cargo-http-registry, pypiserver, Verdaccio, the OCI registry Distribution, and portal.py in place of Maven Central.
 # The three in the middle require the password or token "rehearsal".
 
-readonly verdaccio_version=6.1.6 crates_server_version=0.1.8
+readonly verdaccio_version=6.10.4 crates_server_version=0.1.8
 servers=()
 # The whole environment of tools/publish.
 publish_variables=()
