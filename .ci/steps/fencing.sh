@@ -183,7 +183,7 @@ with_server() (
 # Tests a required fence with real migration tools, and its recipes.
 # Needs: root, tools, Go, Python
 step_migrations() {
-    local goose=v3.26.0 only_postgres=no_clickhouse,no_libsql,no_mssql,no_mysql,no_sqlite3,no_vertica,no_ydb
+    local goose=v3.30.2 only_postgres=no_clickhouse,no_libsql,no_mssql,no_mysql,no_sqlite3,no_vertica,no_ydb
     compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || apt_install postgresql
     ruby -r rails -r active_record -r pg -e '' 2>/dev/null || apt_install ruby ruby-activerecord ruby-pg ruby-railties
     [[ "$(goose --version 2>/dev/null)" == *"$goose" ]] ||
