@@ -106,11 +106,7 @@ impl Test<'_> {
     }
 
     fn command(&self) -> String {
-        let is_optimized = env::current_exe()
-            .unwrap()
-            .parent()
-            .unwrap()
-            .ends_with("simulation/deps");
+        let is_optimized = fencepost_testing::scratch::profile_dir().ends_with("simulation");
         let target = match (self.name.starts_with("random::"), is_optimized) {
             (true, _) => return "cargo simulate".into(),
             (false, true) => "--package fencepost-simulation --profile simulation",

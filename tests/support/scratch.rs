@@ -35,8 +35,8 @@ pub(crate) fn cache_dir() -> PathBuf {
     dir
 }
 
-/// For example `target/debug`.
-pub(crate) fn profile_dir() -> PathBuf {
+/// For example `target/debug`. Cargo puts each test into `build/PACKAGE/HASH/out` below it.
+pub fn profile_dir() -> PathBuf {
     let test = env::current_exe().unwrap();
-    test.ancestors().nth(2).unwrap().to_owned()
+    test.ancestors().nth(5).unwrap().to_owned()
 }
