@@ -34,11 +34,13 @@ class GuardedTableDriversTest {
     String postgres =
         "jdbc:postgresql://127.0.0.1:" + System.getenv("POSTGRES_PORT") + "/postgres?user=postgres";
     String mysql = "://127.0.0.1:" + System.getenv("MYSQL_PORT") + "/guards?user=root";
+    // The private server has no TLS, which this driver expects.
+    String mariadb = "jdbc:mariadb" + mysql + "&sslMode=disable";
     return List.of(
         postgres,
         postgres + "&preferQueryMode=simple",
-        "jdbc:mariadb" + mysql,
-        "jdbc:mariadb" + mysql + "&useAffectedRows=true&useServerPrepStmts=true",
+        mariadb,
+        mariadb + "&useAffectedRows=true&useServerPrepStmts=true",
         "jdbc:mysql" + mysql,
         "jdbc:mysql" + mysql + "&useAffectedRows=true&rewriteBatchedStatements=true",
         "jdbc:sqlite::memory:");
