@@ -15,9 +15,9 @@ class Cart(Base):
     total: Mapped[int] = mapped_column(default=0)
     tracked: Mapped[dict[str, int]] = mapped_column(MutableDict.as_mutable(JSON()), default=dict)
     plain: Mapped[dict[str, int]] = mapped_column(JSON(), default=dict)
-    notes: Mapped[list["Note"]] = relationship()
-    items: Mapped[list["Item"]] = relationship(back_populates="cart", cascade="all, delete-orphan")
-    tags: Mapped[list["Tag"]] = relationship(back_populates="cart")
+    notes: Mapped[list[Note]] = relationship()
+    items: Mapped[list[Item]] = relationship(back_populates="cart", cascade="all, delete-orphan")
+    tags: Mapped[list[Tag]] = relationship(back_populates="cart")
 
 
 class Note(Base):
