@@ -191,8 +191,11 @@ async fn cluster_to_measure(home: &TempDir) -> InstalledCluster {
 async fn the_commands_of_the_page_measure_a_cluster() {
     let home = scratch::in_memory();
     let cluster = cluster_to_measure(&home).await;
-    let shorten =
-        "fencepost() { command fencepost \"$@\" --warm-up 0s --duration 1s --output json; }";
+    // Without optimization, the default number of connections and leases takes a minute on a busy machine.
+    let shorten = r#"fencepost() {
+        case $2 in keep-alive) set -- "$@" --streams 4 ;; handover) set -- "$@" --clients 8 ;; esac
+        command fencepost "$@" --warm-up 0s --duration 2s --output json
+    }"#;
     let script = format!("{shorten}\n{}", block(PAGE, "measure.sh"));
     let reports = cluster.output(&script).await;
     assert_eq!(reports.lines().count(), 3, "{reports}");
