@@ -1,7 +1,7 @@
 # In the root of the repository: docker build -f deploy/Dockerfile -t fencepost .
 # docs/containers.md describes the image.
 
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --locked --release --bin fencepost

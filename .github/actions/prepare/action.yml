@@ -23,6 +23,12 @@ runs:
       with:
         distribution: temurin
         java-version: "25"
+    - name: Install Maven
+      shell: bash
+      working-directory: ${{ runner.temp }}
+      run: |
+        mvn --batch-mode --quiet dependency:unpack -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin -DoutputDirectory=.
+        echo "$PWD/apache-maven-3.10.3/bin" >>"$GITHUB_PATH"
     - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
       with:
         node-version: "26"

@@ -12,8 +12,8 @@ import java.util.stream.Stream;
 final class Versions {
   static final String REMEDY =
       "; the class path seems to mix versions of gRPC, protobuf or fencepost: import"
-          + " io.grpc:grpc-bom, use protobuf-java 3.25 or newer, and give all fencepost artifacts"
-          + " one version";
+          + " io.grpc:grpc-bom 1.84.1 or newer, use protobuf-java 3.25 or newer, and give all"
+          + " fencepost artifacts one version";
 
   /** A chain of causes can be a cycle. */
   private static final int CAUSES_MAX = 32;
