@@ -282,10 +282,7 @@ fn failure(status: &Status) -> Failure {
         .retry_after(Duration::from_secs(1)),
         _ => Failure::new(Reason::UnknownOutcome, status.message()),
     };
-    let mut failure = Failure::from_status(status).unwrap_or_else(foreign);
-    // These callers do not count their attempts.
-    failure.message = failure.message.replace(", with a higher attempt", "");
-    failure
+    Failure::from_status(status).unwrap_or_else(foreign)
 }
 
 /// A leader of a later version may send an outcome that this node does not know.

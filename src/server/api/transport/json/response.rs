@@ -170,7 +170,8 @@ fn revocation(revocation: &v1::Revocation) -> Value {
 pub(super) fn failure(failure: &Failure) -> Response<Bytes> {
     let mut body = json!({
         "reason": failure.reason.name(),
-        "message": failure.message,
+        // These callers do not count their attempts.
+        "message": failure.message.replace(", with a higher attempt", ""),
         "effect": if failure.effect == Effect::None { "none" } else { "unknown" },
     });
     if let Some((field, limit)) = failure.field.as_deref().zip(failure.limit.as_deref()) {
@@ -214,4 +215,17 @@ pub(super) fn wrong_method() -> Response<Bytes> {
         .headers_mut()
         .insert(ALLOW, HeaderValue::from_static("POST"));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_advises_no_attempt_which_a_request_cannot_have() {
+        let advice = "send it again, with a higher attempt, to another node";
+        let response = failure(&Failure::new(Reason::UnknownOutcome, advice));
+        let body: serde_json::Value = serde_json::from_slice(response.body()).unwrap();
+        assert_eq!(body["message"], "send it again, to another node");
+    }
 }
