@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout } from "node:timers/promises";
 
 import { sql } from "drizzle-orm";
 import type { Dialect } from "fencepost/guard";
@@ -62,6 +62,40 @@ function suite<Handle>(
       assert.equal(await balance(), 0);
       await stack.fenced(db, [fence(6n)], save);
       assert.equal(await balance(), 7);
+    });
+
+    test(`${name} (${dialect}): a block waits for the calls in it that are not awaited`, async (t) => {
+      const { stack, db, save, admit, balance } = await open(t);
+      await admit(6n);
+      // The refused mark comes second, so that MySQL and SQLite need several statements to reach it.
+      const fences = (token: bigint) => [fence(1n, "A"), fence(token)];
+      const forgetting = (call: (tx: Handle) => Promise<unknown>) =>
+        stack.fenced(db, [fence(1n, "outer")], async (tx) => (await save(tx), void call(tx).catch(ignore)));
+      const raise = (tx: Handle) => stack.raise(tx, fences(5n));
+      const block = (tx: Handle) => stack.fenced(tx, fences(5n), save);
+      for (const call of [raise, block]) {
+        await assert.rejects(forgetting(call), stale);
+        assert.equal(await balance(), 0);
+      }
+      await forgetting((tx) => stack.fenced(tx, fences(6n), async (inner) => void (await stack.save(inner, 8n))));
+      assert.equal(await balance(), 8);
+    });
+
+    test(`${name} (${dialect}): an inner block commits nothing after the outer one has failed`, async (t) => {
+      const { stack, db, save, balance } = await open(t);
+      const failure = new Error("another task has failed");
+      let inner: Promise<unknown> | undefined;
+      const outer = stack.fenced(db, [fence(1n)], async (tx) => {
+        await new Promise<void>((entered) => {
+          // The delay gives a rollback the time to overtake the write.
+          inner = stack.fenced(tx, [fence(1n, "b")], (own) => (entered(), setTimeout(200).then(() => save(own))));
+          inner = inner.catch(ignore);
+        });
+        throw failure;
+      });
+      await assert.rejects(outer, failure);
+      await inner;
+      assert.equal(await balance(), 0);
     });
 
     test(`${name} (${dialect}): a test's transaction undoes both forms, with leases of a MemoryCluster`, async (t) => {

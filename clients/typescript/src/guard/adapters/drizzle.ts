@@ -8,7 +8,7 @@ import { joinBlock } from "../transactions/joined-block.js";
 import { warnMissing } from "../transactions/missing.js";
 import { command, controlsTransaction, mysqlResult } from "../transactions/statement.js";
 import { abortInSql, afterBlock, endedInBlock, notCommitted, noTransaction } from "../transactions/transaction.js";
-import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
+import { raiseOnly, runBlock, tracked, type Transaction } from "../transactions/transaction.js";
 import { withoutCache } from "./drizzle-cache.js";
 import { commitGate, type CommitGate } from "./drizzle-commit.js";
 import { dialectOf, savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
@@ -148,7 +148,8 @@ async function watch<T>(tx: Handle, block: (tx: Handle) => T, shared: boolean): 
 
 /** Runs `use` in the application's transaction, whose end waits for it where there is a gate. */
 async function join<T>(tx: Handle, use: (transaction: Transaction) => Promise<T>): Promise<T> {
-  const call = openTransaction(tx).then(use);
+  const transaction = transactionOf(tx);
+  const call = tracked(transaction, () => requireOpen(tx).then(() => use(transaction)));
   const calls = gateOf(tx)?.calls.add(call);
   return call.finally(() => calls?.delete(call));
 }
@@ -159,10 +160,8 @@ function gateOf(tx: Handle): CommitGate | undefined {
 }
 
 /** A handle outlives its transaction, and its statements then commit by themselves. */
-async function openTransaction(tx: Handle): Promise<Transaction> {
-  const transaction = transactionOf(tx);
+async function requireOpen(tx: Handle): Promise<void> {
   if (!tx.rollback || (await connectionOf(tx)?.state()) === "idle") throw noTransaction();
-  return transaction;
 }
 
 function transactionOf(tx: Handle): Transaction {

@@ -9,7 +9,7 @@ import type { Marks } from "./arguments.js";
 import { hasFailed, isUnpreparable } from "./database-errors.js";
 import { warnMissing } from "./missing.js";
 import { command } from "./statement.js";
-import { fail, raiseOrAbort, runBlock, type BlockState, type Transaction } from "./transaction.js";
+import { fail, raiseOrAbort, runBlock, tracked, type BlockState, type Transaction } from "./transaction.js";
 
 interface Savepoint {
   name: string;
@@ -36,8 +36,8 @@ export async function joinBlock<T>(
   savepoints.set(transaction.identity, open.add(savepoint));
   try {
     const run = () => enclosing.run(own, async (): Promise<T> => await work());
-    return await runBlock(transaction, "guest", marks, (block) =>
-      watch(() => undoOnError(transaction, block, savepoint, run)),
+    return await tracked(transaction, () =>
+      runBlock(transaction, "guest", marks, (block) => watch(() => undoOnError(transaction, block, savepoint, run))),
     );
   } finally {
     open.delete(savepoint);

@@ -28,6 +28,8 @@ export interface BlockState {
   aborted?: Promise<unknown>;
   /** The marks of the calls that have joined the transaction. */
   raised: Marks[];
+  /** The calls of `fenced` and `raiseMark` that have begun inside the block, and still run. */
+  calls?: Set<Promise<unknown>>;
 }
 
 /** An entry lasts as long as the outermost block, because connections are reused. */
@@ -50,10 +52,27 @@ export const notCommitted = (cause?: unknown) =>
     cause === undefined ? {} : { cause },
   );
 
+/**
+ * Returns the result of `call`, and lets an enclosing block wait for it. The application may not await the call, and
+ * its refusal or its writes would then come after the end of the transaction.
+ */
+export async function tracked<T>(transaction: Transaction, call: () => Promise<T>): Promise<T> {
+  const block = blocks.get(transaction.identity);
+  if (!block) return call();
+  const running = call();
+  const calls = (block.calls ??= new Set()).add(running);
+  return running.finally(() => calls.delete(running));
+}
+
+/** Waits for the tracked calls, which may begin further ones. An inner block must not wait, because it is one of them. */
+export async function callsEnded(block: BlockState): Promise<void> {
+  while (block.calls?.size) await Promise.allSettled(block.calls);
+}
+
 /** Raises the marks for the rest of the transaction. */
 export async function raiseOnly(transaction: Transaction, marks: Marks): Promise<void> {
   refuseNested(transaction.nested);
-  await raiseOrAbort(transaction, marks);
+  await tracked(transaction, () => raiseOrAbort(transaction, marks));
 }
 
 export function refuseNested(nested: boolean): void {
@@ -71,14 +90,16 @@ export async function runBlock<T>(
   transaction: Transaction,
   role: "owner" | "guest",
   marks: Marks,
-  work: (block: BlockState) => T,
+  work: (block: BlockState, outermost: boolean) => T,
 ): Promise<Awaited<T>> {
   const outer = blocks.get(transaction.identity);
   const block = outer ?? { raised: [] };
   blocks.set(transaction.identity, block);
   try {
     await (role === "owner" ? raise : raiseOrAbort)(transaction, marks);
-    const result = await work(block);
+    const result = await work(block, !outer);
+    // A guest does not wait: the other calls may be those of another task, which waits for this block.
+    if (role === "owner" && !outer) await callsEnded(block);
     const failure = block.failure ?? disconnectOf(transaction.emitter);
     if (failure) throw failure;
     return result;
