@@ -110,6 +110,22 @@ test("Knex: commit() and rollback() inside the block are reported, and close the
   assert.equal(await balance(), 0);
 });
 
+test("Knex: a transaction that fails to begin reports the database's error", async (t) => {
+  const { knex } = await database(t, "sqlite");
+  // The pool's only connection stays in this transaction.
+  await knex.raw("BEGIN");
+  await assert.rejects(
+    onKnex.fenced(knex, fence(1n), () => {}),
+    /cannot start a transaction within a transaction/,
+  );
+  const postgres = await database(t, "postgres");
+  const unsupported = { transaction: { isolationLevel: "snapshot" } } as const;
+  await assert.rejects(
+    onKnex.fenced(postgres.knex, fence(1n), unsupported, () => {}),
+    { code: "42601" },
+  );
+});
+
 test("Knex: a failed commit is reported, and the options reach the transaction", async (t) => {
   const { knex } = await database(t, "postgres");
   await knex.raw("CREATE TABLE deferred (id INT UNIQUE DEFERRABLE INITIALLY DEFERRED)");

@@ -41,6 +41,8 @@ export async function fenced<T>(
 
   const trx = await knex.transaction(settings);
   try {
+    // After a failed BEGIN, Knex returns a completed transaction. Only `executionPromise` has the error.
+    if (trx.isCompleted()) await trx.executionPromise;
     const result = await runBlock(transactionOf(trx), "owner", marks, () => watching(trx, work));
     // `commit` hides its error, which only `executionPromise` has.
     const committed = (await trx.commit()) as { response?: { command?: string } } | undefined;
