@@ -1,7 +1,5 @@
 // Lets the conformance suite drive the client: commands on stdin, events on stdout, one JSON object a line.
 
-import { createInterface } from "node:readline";
-
 import {
   CallFailedError,
   Client,
@@ -323,12 +321,19 @@ function report({ op, id }: Command, error: Error): void {
   else fail("error", { kind: "failed", effect: true });
 }
 
-createInterface({ input: process.stdin })
-  .on("line", (line) => {
-    const command = JSON.parse(line) as Command;
-    run(command).catch((error: Error) => report(command, error));
+// Node's readline would also split at U+2028 and U+2029, which JSON allows in a string.
+let partialLine = "";
+process.stdin
+  .setEncoding("utf8")
+  .on("data", (chunk: string) => {
+    const lines = (partialLine + chunk).split("\n");
+    partialLine = lines.pop() ?? "";
+    for (const line of lines) {
+      const command = JSON.parse(line) as Command;
+      run(command).catch((error: Error) => report(command, error));
+    }
   })
-  .on("close", () => {
+  .on("end", () => {
     for (const block of blocks.values()) block.end();
     void client.close();
     for (const lease of rivalLeases) lease.release().catch(() => {});
