@@ -34,7 +34,9 @@ pub(super) use encoding::{
 };
 pub(super) use floor_gate::{FloorGate, needs_floor};
 pub(super) use log::{APPEND_BYTES_MAX, with_bytes_max};
-pub(super) use metrics::{SharedMetrics, latest_members, matched, peer_addresses};
+pub(super) use metrics::{
+    SharedMetrics, latest_members, leader_of_saved_term, matched, peer_addresses,
+};
 pub(super) use openraft_config::{invalid_settings, openraft_config};
 pub(super) use snapshot::SnapshotContent;
 pub(super) use state_machine::{Raft, SNAPSHOT_DELAY_FACTOR_MAX, TRANSFER_LOG_ENTRIES_MAX};

@@ -50,7 +50,7 @@ use crate::{
     port::Socket,
     raft::{
         NodeRecord,
-        adapter::{NO_NODE, Raft, RaftLogId, TypeConfig, Vote},
+        adapter::{NO_NODE, Raft, RaftLogId, TypeConfig, Vote, leader_of_saved_term},
         identity::{LocalNode, MemberAddresses},
         liveness::Liveness,
         network::Network,
@@ -136,10 +136,7 @@ struct FollowedLeader {
 
 /// Returns the leader, unless there is none or it is this node.
 fn followed_leader(metrics: &RaftServerMetrics<TypeConfig>) -> Option<FollowedLeader> {
-    let leader = metrics.current_leader?;
-    if leader == metrics.id || !metrics.vote.committed {
-        return None;
-    }
+    let leader = leader_of_saved_term(metrics).filter(|leader| *leader != metrics.id)?;
     let membership = metrics.membership_config.membership();
     let record = membership.get_node(&leader)?.clone();
     let mut candidates = membership.voter_ids().filter(|id| *id != leader);

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::record::Liveness;
 use crate::raft::{
     LeaderHint, Leadership, NodeRecord, Role,
-    adapter::{Raft, TypeConfig},
+    adapter::{Raft, TypeConfig, leader_of_saved_term},
     disk::Disk,
     identity::LocalNode,
 };
@@ -168,7 +168,11 @@ fn read_leadership(raft: &Raft, liveness: &Liveness) -> Leadership {
             Role::Follower,
             Some(vote.leader_id.voted_for),
         ),
-        (_, role) => (metrics.vote.leader_id.term, role, metrics.current_leader),
+        (_, role) => (
+            metrics.vote.leader_id.term,
+            role,
+            leader_of_saved_term(&metrics),
+        ),
     };
     let leader = leader.map(|id| {
         let record = metrics.membership_config.membership().get_node(&id);
