@@ -224,6 +224,19 @@ fn an_invalid_append_is_refused_completely() {
 }
 
 #[test]
+fn a_flush_completes_although_nothing_has_changed() {
+    for disk in TestDisk::both_kinds() {
+        let (store, _) = disk.open();
+        store.save_vote_blocking(vote(5, false)).unwrap();
+        let (done, flushed) = completion();
+        store.flush(done);
+        flushed.wait().unwrap();
+        drop(store);
+        assert_eq!(disk.open().1.vote, Some(vote(5, false)));
+    }
+}
+
+#[test]
 fn a_vote_never_goes_back() {
     for disk in TestDisk::both_kinds() {
         let (store, _) = disk.open();

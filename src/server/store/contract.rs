@@ -54,6 +54,9 @@ pub trait Store: Send + Sync + 'static {
     /// becomes empty and continues after `upto`.
     fn purge(&self, upto: LogId, done: Completion);
 
+    /// Flushes the database, even if nothing has changed. Its duration shows how fast the disk is now.
+    fn flush(&self, done: Completion);
+
     /// Returns the last id passed to [`Store::save_committed`].
     fn committed(&self) -> Option<LogId>;
 

@@ -228,6 +228,10 @@ impl Store for DiskStore {
         self.enqueue_locked(state, Job::Purge { upto, done });
     }
 
+    fn flush(&self, done: Completion) {
+        self.enqueue(Job::Flush { done });
+    }
+
     fn committed(&self) -> Option<LogId> {
         self.shared.state().committed
     }

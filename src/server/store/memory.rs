@@ -36,6 +36,7 @@ enum Write {
     Committed(Option<LogId>),
     Acknowledged(AcknowledgedEntries),
     Snapshot(Snapshot),
+    Flush,
 }
 
 /// The contents of the store: either all writes, as callers see them, or only the durable ones.
@@ -71,6 +72,7 @@ impl DiskContents {
                     self.snapshot = Some(snapshot);
                 }
             }
+            Write::Flush => {}
         }
         Ok(())
     }
@@ -321,6 +323,10 @@ impl Store for MemoryStore {
 
     fn purge(&self, upto: LogId, done: Completion) {
         self.write(|_| Ok(Write::Purge(upto)), Some(done));
+    }
+
+    fn flush(&self, done: Completion) {
+        self.write(|_| Ok(Write::Flush), Some(done));
     }
 
     fn committed(&self) -> Option<LogId> {

@@ -36,6 +36,9 @@ pub(super) enum Job {
         snapshot: NewSnapshot,
         done: Completion,
     },
+    Flush {
+        done: Completion,
+    },
 }
 
 impl Job {
@@ -45,7 +48,8 @@ impl Job {
             | Self::Vote { done, .. }
             | Self::Truncate { done, .. }
             | Self::Purge { done, .. }
-            | Self::Snapshot { done, .. } => done,
+            | Self::Snapshot { done, .. }
+            | Self::Flush { done } => done,
         }
     }
 }

@@ -264,6 +264,11 @@ impl Writer {
                 self.snapshots.add(snapshot, done);
                 Ok(())
             }
+            Job::Flush { done } => {
+                self.group.done.push(done);
+                self.group.needs_flush = true;
+                Ok(())
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::{check, ms, quiet};
-use crate::control::Condition::{Killed, SlowDisk};
+use crate::control::Condition::{Held, Killed, SlowDisk};
 
 #[test]
 fn a_leader_is_elected_with_syncs_of_500_ms() {
@@ -87,5 +87,42 @@ fn fast_nodes_wait_for_a_slow_one_that_is_to_take_over() {
             .unwrap();
         script.grant().await;
         assert_eq!(script.control.leader(), Some(slow));
+    });
+}
+
+#[test]
+fn a_leader_is_elected_soon_after_the_disks_recover_from_a_failed_election() {
+    check(quiet, |mut script| async move {
+        let [leader, one, other] = script.start().await;
+        let mut voters = [one, other];
+        let term = script.status(leader).await.term;
+        let slow = script.slow_down(&voters, ms(2_700));
+        let killed = script.control.impose([Killed(leader)]);
+        let has_voted = |host| {
+            let vote = script.control.machines()[&host].disk.vote();
+            vote.is_some_and(|vote| vote.term > term)
+        };
+        script
+            .until("a candidate saves its vote", || {
+                voters.into_iter().any(has_voted)
+            })
+            .await;
+        // The other node gets the request, but its reply is lost.
+        voters.sort_by_key(|host| !has_voted(*host));
+        let [candidate, voter] = voters;
+        sleep(ms(100)).await;
+        let cut = script.control.impose([Held(voter, candidate)]);
+        script
+            .until("the voter saves its vote", || has_voted(voter))
+            .await;
+        drop(slow);
+        script.restart(candidate).await;
+        drop(cut);
+        let recovered_at = Instant::now();
+        script.grant().await;
+        let took = recovered_at.elapsed();
+        assert!(took < ms(6_000), "{took:?}");
+        drop(killed);
+        script.verify().await;
     });
 }

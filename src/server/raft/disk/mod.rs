@@ -28,7 +28,7 @@ use std::{
 use crate::{
     peer_v1::DiskState,
     raft::{AppliedSink, Clock},
-    store::{CompletionReceiver, LogEntry, SharedStore, StoreError},
+    store::{CompletionReceiver, LogEntry, SharedStore, StoreError, completion},
 };
 
 use election_backoff::ElectionBackoff;
@@ -175,6 +175,22 @@ impl Disk {
         let sync = Duration::from_millis(sync_ms.max(self.sync_ms()).into());
         self.backoff()
             .on_transfer(sync.min(SLOW_AFTER), (self.clock)());
+    }
+
+    /// Measures a sync if a long backoff is due for that, and shortens the backoff if the disk has recovered.
+    pub(super) async fn review_backoff(&self) {
+        let started = (self.clock)();
+        if !self.backoff().begin_measurement(started) {
+            return;
+        }
+        let (done, flushed) = completion();
+        self.store.flush(done);
+        // The store itself reports a failure, and the node then exits.
+        if flushed.wait_async().await.is_ok() {
+            let now = (self.clock)();
+            let sync = now.saturating_duration_since(started);
+            self.backoff().on_sync_measured(sync, now);
+        }
     }
 
     /// Whether this node neither requests nor grants pre-votes.

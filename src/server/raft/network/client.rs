@@ -157,6 +157,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             tokio::time::sleep(delay).await;
         }
         if self.network.disk.is_backing_off() || self.network.disk.is_stuck() {
+            self.network.disk.review_backoff().await;
             let why = "this node waits for its disk, or for the result of the last election";
             return Err(RPCError::Unreachable(Unreachable::from_string(why)));
         }
