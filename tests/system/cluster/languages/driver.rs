@@ -72,9 +72,7 @@ impl Driver {
         fields["id"] = id.into();
         self.output.lock().unwrap().record('>', &fields.to_string());
         let mut stdin = self.process.child.stdin.as_ref().unwrap();
-        // The readline of Node.js also ends a line at this separator.
-        let line = format!("{fields}\n").replace('\u{2028}', "\\u2028");
-        let written = stdin.write_all(line.as_bytes());
+        let written = stdin.write_all(format!("{fields}\n").as_bytes());
         written.expect("the driver reads its input");
     }
 
