@@ -15,7 +15,7 @@
 //! None of these decisions is in the log. So replicas stay equal while their settings or access files differ, and a refusal
 //! says nothing about another copy of the same request.
 //!
-//! "Gates" in `docs/architecture.md` lists these checks among all others that refuse or delay a call, in their order.
+//! "Gates" in `src/server/README.md` lists these checks among all others that refuse or delay a call, in their order.
 
 mod capacity;
 mod fair_queue;
