@@ -81,6 +81,15 @@ function suite<Handle>(
       assert.equal(await balance(), 8);
     });
 
+    test(`${name} (${dialect}): the outer handle works until an inner block that is not awaited has ended`, async (t) => {
+      const { stack, db, save, balance } = await open(t);
+      await stack.fenced(db, [fence(1n)], (tx) => {
+        const inner = async (own: Handle) => void (await save(own), await stack.save(tx, 8n));
+        return Promise.resolve(void stack.fenced(tx, [fence(1n, "b")], inner).catch(ignore));
+      });
+      assert.equal(await balance(), 8);
+    });
+
     test(`${name} (${dialect}): an inner block commits nothing after the outer one has failed`, async (t) => {
       const { stack, db, save, balance } = await open(t);
       const failure = new Error("another task has failed");
@@ -209,6 +218,29 @@ function suite<Handle>(
         assert.equal(await balance(), 0);
       });
     }
+
+    test(`${name}: a deadlock in an inner block that is not awaited fails the outer one`, async (t) => {
+      const { stack, db, knex, balance } = await open(t);
+      const other = await knex.transaction();
+      await other("accounts").insert(Array.from({ length: 50 }, (_, index) => ({ id: index + 3, balance: 0 })));
+      await other("accounts").where({ id: 2 }).update({ balance: 1 });
+      const entered = Promise.withResolvers<void>();
+      const inner = async (tx: Handle) => {
+        entered.resolve();
+        // The outer function returns meanwhile.
+        await setImmediate();
+        const victim = send(tx, "UPDATE accounts SET balance = 2 WHERE id = 2");
+        await Promise.allSettled([victim, other.raw(ADD).then(() => other.rollback())]);
+        await send(tx, ADD);
+      };
+      const outer = stack.fenced(db, [fence(1n)], async (tx) => {
+        await send(tx, ADD);
+        stack.fenced(tx, [fence(1n, "b")], inner).catch(ignore);
+        await entered.promise;
+      });
+      await assert.rejects(outer, wrongUse(/deadlock/));
+      assert.equal(await balance(), 0);
+    });
 
     test(`${name}: concurrent statements commit, also after an error that leaves the transaction open`, async (t) => {
       const { stack, db, balance } = await open(t);

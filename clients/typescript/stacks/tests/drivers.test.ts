@@ -10,7 +10,7 @@ import { createPool as createCallbackPool } from "mysql2";
 import { createConnection, createPool, type ConnectionOptions } from "mysql2/promise";
 import { Client, Pool } from "pg";
 
-import { ADD, database, fence, stale, wrongUse } from "./support.js";
+import { ADD, database, fence, stale, until, wrongUse } from "./support.js";
 
 async function pgClient(t: TestContext) {
   const observer = await database(t, "postgres");
@@ -61,6 +61,55 @@ for (const [name, open] of Object.entries(connections)) {
     const { tx } = await first;
     assert.throws(() => tx.query(ADD), wrongUse(/block has ended/));
     assert.equal(await balance(), 0);
+  });
+
+  for (const joined of [false, true]) {
+    test(`${name}: a failed block does not wait for the function of an inner one (joined: ${joined})`, async (t) => {
+      const { client, admit, balance } = await open(t);
+      const failure = new Error("another task has failed");
+      const [entered, signal] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+      const errors: { outer?: unknown; inner?: unknown } = {};
+      const waiting = async (own: Client) => {
+        await own.query(ADD);
+        entered.resolve();
+        await signal.promise;
+        await own.query(ADD);
+      };
+      let inner = Promise.resolve();
+      if (joined) await client.query("BEGIN");
+      fenced(client, fence(1n), async (tx) => {
+        inner = fenced(tx, fence(1n, "b"), waiting);
+        inner.catch((error: unknown) => (errors.inner = error));
+        await entered.promise;
+        throw failure;
+      }).catch((error: unknown) => (errors.outer = error));
+      await until(() => Promise.resolve(errors.outer));
+      if (joined) await client.query("ROLLBACK");
+      await admit(2n, "b");
+      assert.deepEqual(errors, { outer: failure });
+
+      // The late function must not disturb the next transaction of the connection.
+      await fenced(client, fence(1n), async (tx) => {
+        signal.resolve();
+        await assert.rejects(inner, { ...wrongUse(/enclosing/), cause: failure });
+        await tx.query(ADD);
+      });
+      assert.equal(await balance(), 1);
+    });
+  }
+
+  test(`${name}: an inner block that is still raising its marks leaves nothing after the outer one fails`, async (t) => {
+    const { client, knex } = await open(t);
+    const failure = new Error("another task has failed");
+    const work = t.mock.fn();
+    let inner: Promise<unknown> = Promise.resolve();
+    const outer = fenced(client, fence(1n), (tx) => {
+      inner = fenced(tx, [fence(1n, "b"), fence(1n, "c")], work);
+      return Promise.all([inner, Promise.reject(failure)]);
+    });
+    await assert.rejects(outer, failure);
+    await assert.rejects(inner, wrongUse(/enclosing/));
+    assert.deepEqual([work.mock.callCount(), await knex("fencing_marks")], [0, []]);
   });
 }
 

@@ -8,7 +8,7 @@ import { joinBlock } from "../transactions/joined-block.js";
 import { warnMissing } from "../transactions/missing.js";
 import { command, controlsTransaction, mysqlResult } from "../transactions/statement.js";
 import { abortInSql, afterBlock, endedInBlock, notCommitted, noTransaction } from "../transactions/transaction.js";
-import { raiseOnly, runBlock, tracked, type Transaction } from "../transactions/transaction.js";
+import { raiseOnly, runBlock, tracked, withCalls, type Transaction } from "../transactions/transaction.js";
 import { withoutCache } from "./drizzle-cache.js";
 import { commitGate, type CommitGate } from "./drizzle-commit.js";
 import { dialectOf, savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
@@ -89,7 +89,10 @@ async function own<T>(db: Handle, marks: Marks, settings: unknown, work: (tx: Ha
     // On a single connection, the database has the same session.
     const shared = !db.session || tx.session === db.session;
     try {
-      const result = await runBlock(transactionOf(tx), "owner", marks, () => watch(tx, work, shared));
+      const result = await runBlock(transactionOf(tx), "owner", marks, (state, isOutermost) =>
+        // Inner blocks use this watcher, so it must last until they have ended.
+        watch(tx, () => (isOutermost ? withCalls(state, () => work(tx)) : work(tx)), shared),
+      );
       if (dialectOf(tx) === "postgres") await checkCommit(tx);
       return result;
     } finally {

@@ -30,6 +30,10 @@ export interface BlockState {
   raised: Marks[];
   /** The calls of `fenced` and `raiseMark` that have begun inside the block, and still run. */
   calls?: Set<Promise<unknown>>;
+  /** With pg and mysql2: the error of the inner blocks, once the outermost block has failed. */
+  interruption?: Error;
+  /** With pg and mysql2: ends each inner block whose function still runs. */
+  interrupts?: Set<(reason: Error) => void>;
 }
 
 /** An entry lasts as long as the outermost block, because connections are reused. */
@@ -67,6 +71,13 @@ export async function tracked<T>(transaction: Transaction, call: () => Promise<T
 /** Waits for the tracked calls, which may begin further ones. An inner block must not wait, because it is one of them. */
 export async function callsEnded(block: BlockState): Promise<void> {
   while (block.calls?.size) await Promise.allSettled(block.calls);
+}
+
+/** Runs `work`, and waits for the tracked calls if it succeeds. A watcher around this also sees their statements. */
+export async function withCalls<T>(block: BlockState, work: () => T): Promise<Awaited<T>> {
+  const result = await work();
+  await callsEnded(block);
+  return result;
 }
 
 /** Raises the marks for the rest of the transaction. */
