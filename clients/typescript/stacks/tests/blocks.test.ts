@@ -250,5 +250,29 @@ function suite<Handle>(
       });
       assert.equal(await balance(), 2);
     });
+
+    // mysql2 refuses blocks that overlap, and Prisma hides a deadlock in the application's own transaction.
+    if (name === "mysql2" || name === "prisma") continue;
+    test(`${name}: a block that outlives an overlapping one commits nothing after a deadlock`, async (t) => {
+      const { stack, db, knex, balance } = await open(t);
+      const other = await knex.transaction();
+      await other("accounts").insert(Array.from({ length: 50 }, (_, index) => ({ id: index + 3, balance: 0 })));
+      await other("accounts").where({ id: 2 }).update({ balance: 1 });
+      const [inFirst, inSecond] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+      const transaction = stack.begin(db, async (tx) => {
+        const first = stack.fenced(tx, [fence(1n)], () => (inFirst.resolve(), inSecond.promise));
+        await inFirst.promise;
+        await stack.fenced(tx, [fence(1n, "b")], async (own) => {
+          inSecond.resolve();
+          await first;
+          await send(own, ADD);
+          const victim = send(own, "UPDATE accounts SET balance = 2 WHERE id = 2");
+          await Promise.allSettled([victim, other.raw(ADD).then(() => other.rollback())]);
+          await send(own, ADD);
+        });
+      });
+      await assert.rejects(transaction, wrongUse(/deadlock/));
+      assert.equal(await balance(), 0);
+    });
   }
 }

@@ -1,5 +1,6 @@
 // Fenced transactions of Drizzle.
 
+import { sharedByCopies } from "../../copies.js";
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { AnyFences, Block, BlockOptions, MarkOptions, Marks } from "../transactions/arguments.js";
 import { exclusively, inUse, mysqlConnection, pgConnection, watching } from "../transactions/connection.js";
@@ -52,7 +53,7 @@ export function fenced<Db extends DrizzleHandle, T>(
     const { marks, settings, work } = parse();
     dialectOf(handle);
     if (!handle.rollback) return begin(handle, marks, settings, work);
-    const watched = (run: () => Promise<T>) => watch(handle, run, true);
+    const watched = (run: () => Promise<T>) => watchGuest(handle, run);
     return join(handle, (transaction) => joinBlock(transaction, marks, () => work(handle), watched));
   })() as Result<Db, T>;
 }
@@ -132,8 +133,34 @@ async function checkCommit(tx: Handle): Promise<void> {
     .then(undefined, (cause) => Promise.reject(notCommitted(cause)));
 }
 
-/** Runs `block` without the cache. With pg and mysql2, its queries go through a watcher. */
-async function watch<T>(tx: Handle, block: (tx: Handle) => T, shared: boolean): Promise<Awaited<T>> {
+/** The running blocks of each session that have joined its transaction. */
+const guests = sharedByCopies("drizzle.guests", new WeakMap<object, Set<Promise<unknown>>>());
+
+/** Like `watch`, for a block that joins. Overlapping blocks share the first one's watcher, so it leaves them a new one. */
+function watchGuest<T>(tx: Handle, block: () => Promise<T>): Promise<T> {
+  const running = guests.getOrInsert(tx.session ?? tx, new Set());
+  const counted = (): Promise<T> => {
+    const call = block().finally(() => running.delete(call));
+    running.add(call);
+    return call;
+  };
+  const watchOthers = (): void => {
+    // The blocks themselves report a failure of their transaction.
+    if (running.size > 0) watch(tx, () => Promise.allSettled(running), true, watchOthers).catch(() => {});
+  };
+  return watch(tx, counted, true, watchOthers);
+}
+
+/**
+ * Runs `block` without the cache. With pg and mysql2, its queries go through a watcher. `onRemoved` is called as soon
+ * as the session has lost that watcher.
+ */
+async function watch<T>(
+  tx: Handle,
+  block: (tx: Handle) => T,
+  shared: boolean,
+  onRemoved?: () => void,
+): Promise<Awaited<T>> {
   const [connection, session] = [connectionOf(tx), tx.session];
   const work = () => withoutCache(session, () => block(tx));
   // An enclosing block has a watcher already.
@@ -144,6 +171,7 @@ async function watch<T>(tx: Handle, block: (tx: Handle) => T, shared: boolean): 
       return await work();
     } finally {
       session.client = connection.driver;
+      onRemoved?.();
     }
   };
   return watching(connection, withWatcher, shared);
