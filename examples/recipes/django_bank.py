@@ -127,12 +127,14 @@ class FencedAdmin(admin.ModelAdmin):
         with holding(self.resource, [self.get_object(request, key) for key in keys]):
             return super().changelist_view(request, *args, **kwargs)
 
-    def response_action(self, request, queryset):
+    def response_action(self, request, queryset, **kwargs):
+        if "object_id" in request.resolver_match.kwargs:  # An action on a row's page; change_view has its lock.
+            return super().response_action(request, queryset, **kwargs)
         if not forms.BooleanField().to_python(request.POST.get("select_across")):
             queryset = queryset.filter(pk__in=request.POST.getlist(ACTION_CHECKBOX_NAME))
         rows = list(queryset.all())
         with holding(self.resource, rows):
-            return super().response_action(request, queryset.filter(pk__in=[row.pk for row in rows]))
+            return super().response_action(request, queryset.filter(pk__in=[row.pk for row in rows]), **kwargs)
 
     def save_related(self, request, form, formsets, change):
         if not all(isinstance(formset, SeenFormSet) for formset in formsets):

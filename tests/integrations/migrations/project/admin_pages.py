@@ -71,6 +71,7 @@ class CardAdmin(FencedAdmin):
     fieldsets = (("Card", {"fields": ["credit", "tags"]}),)
 
 
+@admin.action(location=list(admin.ActionLocation))
 def double(_admin, _request, queryset):
     for account in queryset:
         account.balance *= 2
@@ -161,7 +162,8 @@ def try_actions():
     with holder("accounts/3"):  # It is not selected, so the action does not wait for it.
         page.save({"action": "double", "index": 0, "_selected_action": [1, 2]})
     page.save({"action": "double", "index": 0, "_selected_action": [1], "select_across": 1})
-    assert column(Account, "balance") == [20, 4, 2]
+    Page(browser, "/bank/account/3/change/").save({"CHANGE_FORM-action": "double", "_selected_action": 3})
+    assert column(Account, "balance") == [20, 4, 4]
     browser.post(LIST, {"action": "delete_selected", "_selected_action": [1, 2], "post": "yes"})
     assert (column(Account, "pk"), column(Card, "pk")) == ([3], [])
 
