@@ -102,7 +102,8 @@ def test_goose_needs_one_statement_without_substitution(database):
     statement = f"-- +goose StatementBegin\n{schema()}-- +goose StatementEnd\n"
     with pytest.raises(ChildProcessError, match="unterminated"):
         up(schema())
-    with pytest.raises(ChildProcessError, match="variable substitution failed"):
+    # The substitution turns the quotes `$$` into `$`.
+    with pytest.raises(ChildProcessError, match="syntax error"):
         up(f"-- +goose ENVSUB ON\n{statement}")
     up(f"-- +goose ENVSUB ON\n-- +goose ENVSUB OFF\n{statement}")
     assert_protected()
