@@ -268,7 +268,7 @@ function suite<Handle>(
           await send(own, ADD);
           const victim = send(own, "UPDATE accounts SET balance = 2 WHERE id = 2");
           await Promise.allSettled([victim, other.raw(ADD).then(() => other.rollback())]);
-          await send(own, ADD);
+          await send(own, ADD).catch(ignore);
         });
       });
       await assert.rejects(transaction, wrongUse(/deadlock/));

@@ -36,7 +36,7 @@ export interface BlockState {
   interrupts?: Set<(reason: Error) => void>;
 }
 
-/** An entry lasts as long as the outermost block, because connections are reused. */
+/** An entry ends with the blocks that use it, because connections are reused. */
 const blocks = sharedByCopies("transaction.blocks", new WeakMap<object, BlockState>());
 
 export const noTransaction = () =>
@@ -120,8 +120,15 @@ export async function runBlock<T>(
     throw block.failure && isMissingSavepoint(error) ? block.failure : error;
   } finally {
     await block.aborted;
-    if (!outer) blocks.delete(transaction.identity);
+    if (!outer) forget(transaction, block, role);
   }
+}
+
+/** A guest leaves the entry to the blocks that overlap it, so that they still learn of a failure. */
+function forget(transaction: Transaction, block: BlockState, role: "owner" | "guest"): void {
+  const remove = () => blocks.delete(transaction.identity);
+  if (role === "guest" && block.calls?.size && !block.interruption) void callsEnded(block).then(remove);
+  else remove();
 }
 
 /** Aborts the transaction once, and makes its open blocks reject. It never rejects, so that `reason` is not masked. */
