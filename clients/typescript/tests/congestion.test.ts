@@ -282,6 +282,8 @@ test("a batch keeps its window if the disks turn slower than the timeout", BOUND
   enqueue(inspect);
   const reads = Promise.all(Array.from({ length: 3 * NEAR_LIMIT }, () => client.inspect("a")));
   await until(() => queue.length === NEAR_LIMIT);
+  // During a real pause before a retry, `serve` could run the virtual clock past the timeout.
+  t.mock.method(clock, "sleep", async () => {});
   queue.length = 0;
   advance(1000);
   await until(() => queue.length === NEAR_LIMIT);
