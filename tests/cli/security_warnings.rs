@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use fencepost_testing::https;
 use fencepost_testing::nodes::Cluster;
 use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 
@@ -29,14 +30,9 @@ async fn a_node_warns_of_the_certificate_of_a_caller() {
     let line = log.lines().find(|line| line.contains(warning)).unwrap();
     assert!(line.contains("ops"), "{line}");
 
-    let tls = ureq::tls::TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(fencepost_tls::provider())
-        .disable_verification(true);
-    let agent = ureq::Agent::config_builder()
-        .proxy(None)
-        .tls_config(tls.build());
+    let agent = https::agent(&dir.join("ca.pem"));
     let url = format!("https://{}/metrics", cluster.layout.http_address(1));
-    let mut response = ureq::Agent::from(agent.build()).get(url).call().unwrap();
+    let mut response = agent.get(url).call().unwrap();
     let page = response.body_mut().read_to_string().unwrap();
     let series = "fencepost_caller_certificate_expires_at{caller=\"ops\"} ";
     let end = page.lines().find_map(|line| line.strip_prefix(series));

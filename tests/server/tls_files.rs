@@ -9,7 +9,7 @@ use std::{
 };
 
 use fencepost::{Client, Options};
-use fencepost_testing::waiting::TIMEOUT;
+use fencepost_testing::https;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, date_time_ymd,
@@ -17,10 +17,6 @@ use rcgen::{
 use tempfile::TempDir;
 use time::OffsetDateTime;
 use tokio::{io::AsyncWriteExt, process::Command};
-use ureq::{
-    Agent,
-    tls::{Certificate, RootCerts, TlsConfig},
-};
 
 use crate::nodes::{Nodes, TLS_CHECK_INTERVAL};
 
@@ -190,15 +186,7 @@ impl Files {
 
     /// The value of a metric. `name` includes its labels.
     pub(crate) async fn metric(&self, nodes: &Nodes, n: usize, name: &str) -> Option<f64> {
-        let ca = Certificate::from_pem(&fs::read(self.path("ca.pem")).unwrap()).unwrap();
-        let tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(fencepost_tls::provider())
-            .root_certs(RootCerts::new_with_certs(&[ca]));
-        let config = Agent::config_builder()
-            .tls_config(tls.build())
-            .proxy(None)
-            .timeout_global(Some(TIMEOUT));
-        let agent = Agent::from(config.build());
+        let agent = https::agent(&self.path("ca.pem"));
         let url = format!("https://{}/metrics", nodes.node(n).addresses().http);
         let get = move || agent.get(url).call()?.body_mut().read_to_string();
         let page = tokio::task::spawn_blocking(get).await.unwrap().ok()?;

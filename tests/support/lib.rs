@@ -18,6 +18,7 @@ pub mod fake;
 pub mod history;
 pub mod http2;
 pub mod http_caller;
+pub mod https;
 pub mod json_api;
 pub mod last_release;
 pub mod library_locks;

@@ -2,10 +2,9 @@
 
 use std::fs;
 
-use fencepost_testing::{nodes::pages, waiting::block_until};
+use fencepost_testing::{https, nodes::pages, waiting::block_until};
 use rustix::process::Signal;
 use serde_json::json;
-use ureq::tls::{Certificate, TlsConfig};
 
 use super::{
     Inventory, assert_nothing_vanished,
@@ -376,17 +375,12 @@ fn secured_session(limits: &str) -> Session {
 }
 
 fn secured_metrics(session: &Session) -> String {
-    let ca = Certificate::from_pem(&fs::read(session.shell.path("ca.pem")).unwrap()).unwrap();
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(fencepost_tls::provider())
-        .root_certs([ca].into())
-        .build();
-    let config = ureq::Agent::config_builder().proxy(None).tls_config(tls);
+    let agent = https::agent(&session.shell.path("ca.pem"));
     let url = format!(
         "https://{}/metrics",
         session.addresses["http"].as_str().unwrap()
     );
-    let response = config.build().new_agent().get(url).call().unwrap();
+    let response = agent.get(url).call().unwrap();
     response.into_body().read_to_string().unwrap()
 }
 

@@ -2,17 +2,10 @@
 
 use std::{fs, future::poll_fn};
 
-use fencepost_testing::{
-    http2::framed,
-    waiting::{TIMEOUT, wait_until},
-};
+use fencepost_testing::{http2::framed, https, waiting::wait_until};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tonic::{codegen::Service, transport::Channel};
-use ureq::{
-    Agent,
-    tls::{Certificate, RootCerts, TlsConfig},
-};
 
 use crate::{
     access::{channel, files},
@@ -109,15 +102,7 @@ async fn a_caller_with_an_access_token_needs_only_http1_and_tls() {
         &format!("[nightly]\ntokens = ['{entry}']\nhold = ['*']"),
     );
     let nodes = files.start_nodes(1).await;
-    let ca = Certificate::from_pem(&fs::read(files.path("ca.pem")).unwrap()).unwrap();
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(fencepost_tls::provider())
-        .root_certs(RootCerts::new_with_certs(&[ca]));
-    let config = Agent::config_builder().tls_config(tls.build()).proxy(None);
-    let config = config
-        .http_status_as_error(false)
-        .timeout_global(Some(TIMEOUT));
-    let agent = Agent::from(config.build());
+    let agent = https::agent(&files.path("ca.pem"));
     let url = format!("https://{}/v1/acquire", nodes.node(0).addresses().client);
     let post = |token: &str| {
         let request = agent
