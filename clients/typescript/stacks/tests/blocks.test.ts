@@ -7,6 +7,7 @@ import { setImmediate, setTimeout } from "node:timers/promises";
 import { sql } from "drizzle-orm";
 import type { Dialect } from "fencepost/guard";
 import { MemoryCluster } from "fencepost/testing";
+import type { Knex } from "knex";
 
 import { drizzleStack } from "../programs/drizzle.js";
 import type { Stack } from "../programs/interpreter.js";
@@ -25,6 +26,18 @@ suite("drizzle, libSQL", ["sqlite"], drizzleStack);
 suite("drizzle, Postgres.js", ["postgres"], (url) => drizzleStack(url, "postgres.js"));
 suite("pg", ["postgres"], pgStack, (tx, text) => tx.query(text));
 suite("mysql2", ["mysql"], mysql2Stack, (tx, text) => tx.query(text));
+
+/**
+ * Locks account 2 in another transaction of MySQL. The returned function lets it write account 1, and then rolls it back.
+ * A block that has written account 1, and waits for account 2, is the victim of that deadlock.
+ */
+async function prepareDeadlock(knex: Knex): Promise<() => Promise<unknown>> {
+  const other = await knex.transaction();
+  // InnoDB rolls back the transaction that has written less.
+  await other("accounts").insert(Array.from({ length: 50 }, (_, index) => ({ id: index + 3, balance: 0 })));
+  await other("accounts").where({ id: 2 }).update({ balance: 1 });
+  return () => other.raw(ADD).then(() => other.rollback());
+}
 
 /** `raw` sends a statement, in the stacks where the guard watches them. */
 function suite<Handle>(
@@ -202,16 +215,13 @@ function suite<Handle>(
     for (const queued of [false, true]) {
       test(`${name}: no write passes ${queued ? "that is queued behind a" : "after a swallowed"} deadlock`, async (t) => {
         const { stack, db, knex, balance } = await open(t);
-        const other = await knex.transaction();
-        // InnoDB rolls back the transaction that has written less.
-        await other("accounts").insert(Array.from({ length: 50 }, (_, index) => ({ id: index + 3, balance: 0 })));
-        await other("accounts").where({ id: 2 }).update({ balance: 1 });
+        const deadlock = await prepareDeadlock(knex);
         const block = stack.fenced(db, [fence(1n)], async (tx) => {
           await send(tx, ADD);
           const victim = send(tx, "UPDATE accounts SET balance = 2 WHERE id = 2").catch(ignore);
           // Prisma would put the statements of one tick into a batch.
           await setImmediate();
-          await Promise.allSettled([victim, queued && send(tx, ADD), other.raw(ADD).then(() => other.rollback())]);
+          await Promise.allSettled([victim, queued && send(tx, ADD), deadlock()]);
           await send(tx, ADD).catch(ignore);
         });
         await assert.rejects(block, wrongUse(/deadlock/));
@@ -221,16 +231,14 @@ function suite<Handle>(
 
     test(`${name}: a deadlock in an inner block that is not awaited fails the outer one`, async (t) => {
       const { stack, db, knex, balance } = await open(t);
-      const other = await knex.transaction();
-      await other("accounts").insert(Array.from({ length: 50 }, (_, index) => ({ id: index + 3, balance: 0 })));
-      await other("accounts").where({ id: 2 }).update({ balance: 1 });
+      const deadlock = await prepareDeadlock(knex);
       const entered = Promise.withResolvers<void>();
       const inner = async (tx: Handle) => {
         entered.resolve();
         // The outer function returns meanwhile.
         await setImmediate();
         const victim = send(tx, "UPDATE accounts SET balance = 2 WHERE id = 2");
-        await Promise.allSettled([victim, other.raw(ADD).then(() => other.rollback())]);
+        await Promise.allSettled([victim, deadlock()]);
         await send(tx, ADD);
       };
       const outer = stack.fenced(db, [fence(1n)], async (tx) => {
@@ -255,9 +263,7 @@ function suite<Handle>(
     if (name === "mysql2" || name === "prisma") continue;
     test(`${name}: a block that outlives an overlapping one commits nothing after a deadlock`, async (t) => {
       const { stack, db, knex, balance } = await open(t);
-      const other = await knex.transaction();
-      await other("accounts").insert(Array.from({ length: 50 }, (_, index) => ({ id: index + 3, balance: 0 })));
-      await other("accounts").where({ id: 2 }).update({ balance: 1 });
+      const deadlock = await prepareDeadlock(knex);
       const [inFirst, inSecond] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
       const transaction = stack.begin(db, async (tx) => {
         const first = stack.fenced(tx, [fence(1n)], () => (inFirst.resolve(), inSecond.promise));
@@ -267,7 +273,7 @@ function suite<Handle>(
           await first;
           await send(own, ADD);
           const victim = send(own, "UPDATE accounts SET balance = 2 WHERE id = 2");
-          await Promise.allSettled([victim, other.raw(ADD).then(() => other.rollback())]);
+          await Promise.allSettled([victim, deadlock()]);
           await send(own, ADD).catch(ignore);
         });
       });
