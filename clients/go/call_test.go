@@ -153,7 +153,7 @@ func TestPinnedClusterWaitsForNoOtherEndpointButComparesItsAnswer(t *testing.T) 
 	}
 }
 
-const pinAdvice = `; if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md`
+const pinAdvice = `; if the cluster was created again, see "Pinned applications" in docs/repairing-a-cluster.md`
 
 func TestPinnedClientNamesBothClustersAndTheRunbook(t *testing.T) {
 	id := strings.Repeat("a", 32)

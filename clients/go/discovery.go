@@ -116,7 +116,7 @@ func (c *knownCluster) adviceFor(n *node) string {
 		return ""
 	}
 	return "; cluster " + c.pinned + " is pinned, but " + *id + " has answered" +
-		`; if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md`
+		`; if the cluster was created again, see "Pinned applications" in docs/repairing-a-cluster.md`
 }
 
 func checkMember(header *pb.ResponseHeader) error {

@@ -47,7 +47,7 @@ groups:
           and count by (fencepost_cluster) (group by (fencepost_cluster, id) (last_over_time(fencepost_cluster_info[1d]))) > 1
         labels: {severity: critical}
         annotations:
-          summary: "Cluster {{ $labels.fencepost_cluster }} was formed anew, and has lost its locks."
+          summary: "Cluster {{ $labels.fencepost_cluster }} was created again, and has lost its locks."
           runbook_url: docs/monitoring.md#fencepostclusterreplaced
 
       # A node with a nearly full disk votes, but grants nothing. So the cluster needs a quorum and one voter with space.

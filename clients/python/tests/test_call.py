@@ -164,7 +164,7 @@ def test_only_a_pinned_client_points_to_the_runbook(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, pinned: str
 ) -> None:
     advice = (
-        'if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md'
+        'if the cluster was created again, see "Pinned applications" in docs/repairing-a-cluster.md'
     )
     monkeypatch.setenv("FENCEPOST_CLUSTER_ID", pinned)
     cluster.nodes[1].cluster_id = "b" * 32

@@ -16,7 +16,7 @@ const RECHECK_MS = 1000;
 /** Each Raft term adds 2^16 to the tokens. */
 const TOKEN_TERM_SHIFT = 16n;
 const TWO_CLUSTERS = "the endpoints belong to different clusters";
-const PIN_ADVICE = 'if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md';
+const PIN_ADVICE = 'if the cluster was created again, see "Pinned applications" in docs/repairing-a-cluster.md';
 const AFTER_ACQUIRE = [Issuer.method.renew.name, Issuer.method.release.name, Issuer.method.withdraw.name];
 
 export type NodeStatus = StatusResponse & { header: ResponseHeader; node: Node };

@@ -13,7 +13,7 @@ export interface Loss {
 export const RELEASED: Loss = { reason: "released", why: "it was released" };
 export const DETACHED: Loss = { reason: "released", why: "a detach has ended its lease" };
 export const CLOSED: Loss = { reason: "closed", why: "the client was closed" };
-export const CLUSTER_REPLACED: Loss = { reason: "unknown", why: "the cluster was formed anew" };
+export const CLUSTER_REPLACED: Loss = { reason: "unknown", why: "the cluster was created again" };
 
 const REASONS: Partial<Record<EndedHow, LossReason>> = {
   [EndedHow.RELEASED]: "released",

@@ -134,7 +134,7 @@ test("clusterId refuses any other cluster", async (t) => {
   await assert.rejects(client.inspect("a"), {
     name: "CallFailedError",
     message:
-      /only cluster b+ may answer: .* cluster a+;.* if the cluster was formed anew, see "Pinned applications" in docs\/repairing-a-cluster\.md/,
+      /only cluster b+ may answer: .* cluster a+;.* if the cluster was created again, see "Pinned applications" in docs\/repairing-a-cluster\.md/,
   });
 });
 
@@ -208,7 +208,7 @@ test("the client follows a cluster that was formed anew with higher tokens, and 
     );
     await client.inspect("a");
   });
-  await assert.rejects(hold, /LeaseLostError.*formed anew/);
+  await assert.rejects(hold, /LeaseLostError.*created again/);
   await client.hold("a", () => {});
   const askedAt = acquire.requests[1]?.askedAt;
   assert.deepEqual([askedAt?.clusterId, askedAt?.appliedIndex], [OTHER_CLUSTER, 3n]);

@@ -238,7 +238,7 @@ test("the empty List of a new cluster is a loss", async (t) => {
   node.header.clusterId = "b".repeat(32);
   nodeStatus.usually = () => ({ floor: 2n * TOKEN });
   list.usually = () => ({});
-  await assert.rejects(hold, { name: "LeaseLostError", message: /formed anew/ });
+  await assert.rejects(hold, { name: "LeaseLostError", message: /created again/ });
 });
 
 for (const cause of ["an event", "a suspend"]) {

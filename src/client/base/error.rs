@@ -328,7 +328,7 @@ impl fmt::Display for Error {
                 let mut mismatch = mismatch.clone();
                 mismatch.first_endpoint = None;
                 let steps = "\"Pinned applications\" in docs/repairing-a-cluster.md";
-                return write!(f, "{mismatch}; if the cluster was formed anew, see {steps}");
+                return write!(f, "{mismatch}; if the cluster was created again, see {steps}");
             }
             ErrorKind::ClusterMismatch(mismatch) => return mismatch.fmt(f),
             ErrorKind::NoSuchNode => f.write_str("the cluster has no such node")?,

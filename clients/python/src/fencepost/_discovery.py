@@ -22,7 +22,7 @@ _GRACE = 0.2
 _CONFLICT_SECONDS = 1.0
 _TOKENS_PER_TERM = 1 << 16
 _PINNED_ADVICE = (
-    '; if the cluster was formed anew, see "Pinned applications" in docs/repairing-a-cluster.md'
+    '; if the cluster was created again, see "Pinned applications" in docs/repairing-a-cluster.md'
 )
 
 

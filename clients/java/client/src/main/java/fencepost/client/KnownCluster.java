@@ -20,7 +20,7 @@ final class KnownCluster {
 
   private static final int TOKEN_TERM_SHIFT = 16;
   private static final String PINNED_ADVICE =
-      "; if the cluster was formed anew, see \"Pinned applications\" in"
+      "; if the cluster was created again, see \"Pinned applications\" in"
           + " docs/repairing-a-cluster.md";
 
   private final String requiredId;

@@ -10,7 +10,7 @@ record Loss(Reason reason, String description) {
   static final Loss DETACHED = new Loss(Reason.RELEASED, "it was detached");
   static final Loss REVOKED = new Loss(Reason.REVOKED, "it was revoked");
   static final Loss MAXIMUM_HOLD = new Loss(Reason.MAXIMUM_HOLD, "its time limit has passed");
-  static final Loss NEW_CLUSTER = new Loss(Reason.UNKNOWN, "the cluster was formed anew");
+  static final Loss NEW_CLUSTER = new Loss(Reason.UNKNOWN, "the cluster was created again");
   static final Loss CLIENT_CLOSED = new Loss(Reason.CLOSED, "the client was closed");
   static final Loss SHUTDOWN_OVER =
       new Loss(Reason.CLOSED, "the timeout of the shutdown has passed");

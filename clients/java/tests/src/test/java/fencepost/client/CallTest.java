@@ -161,7 +161,7 @@ class CallTest {
     running.inspect("r");
     cluster.ids.replaceAll(id -> OTHER);
     String end =
-        " belongs to cluster %s, not to %s; if the cluster was formed anew,".formatted(OTHER, old)
+        " belongs to cluster %s, not to %s; if the cluster was created again,".formatted(OTHER, old)
             + " see \"Pinned applications\" in docs/repairing-a-cluster.md";
     for (var pinned : List.of(running, cluster.client(options -> options.clusterId(old)))) {
       String message = assertThrows(CallFailedException.class, () -> pinned.hold("r")).getMessage();
