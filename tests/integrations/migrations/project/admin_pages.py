@@ -149,8 +149,8 @@ def try_list_editable():
     page = Page(browser, LIST)
     with holder("accounts/70"):
         Account.objects.filter(pk=70).update(balance=77)
-    page.assert_refused({"_save": "", "form-0-balance": 2})
-    Page(browser, LIST).save({"_save": "", "form-0-balance": 3, "form-8-balance": 3})
+    page.assert_refused({"form-0-balance": 2})
+    Page(browser, LIST).save({"form-0-balance": 3, "form-8-balance": 3})
     assert column(Account, "balance") == [3, *[1] * 7, 3, *[1] * 60, 77]
 
 
@@ -162,7 +162,7 @@ def try_actions():
     with holder("accounts/3"):  # It is not selected, so the action does not wait for it.
         page.save({"action": "double", "index": 0, "_selected_action": [1, 2]})
     page.save({"action": "double", "index": 0, "_selected_action": [1], "select_across": 1})
-    Page(browser, "/bank/account/3/change/").save({"CHANGE_FORM-action": "double", "_selected_action": 3})
+    Page(browser, "/bank/account/3/change/").save({"CHANGE_FORM-action": "double", "index": 0})
     assert column(Account, "balance") == [20, 4, 4]
     browser.post(LIST, {"action": "delete_selected", "_selected_action": [1, 2], "post": "yes"})
     assert (column(Account, "pk"), column(Card, "pk")) == ([3], [])

@@ -47,7 +47,9 @@ class Page(HTMLParser):
             self.values[attrs["name"]] = attrs.get("value", "")
 
     def post(self, changes):
-        return self.browser.post(self.url, self.values | changes)
+        """Presses "Save", unless `changes` has another button. Without a button, Django would run the page's action."""
+        button = {} if changes.keys() & {"index", "_saveasnew"} else {"_save": ""}
+        return self.browser.post(self.url, self.values | button | changes)
 
     def save(self, changes):
         response = self.post(changes)
