@@ -18,7 +18,7 @@ def prisma_project(directory, migration):
     shutil.copytree(JOBS / "prisma", directory, dirs_exist_ok=True)
     write(directory / "prisma/migrations/1_first/migration.sql", migration)
     # Its install script downloads the engine that runs migrations.
-    subprocess.run(["npm", "install", "--silent", "--no-audit", "--prefix", directory, "prisma@6.19.3"], check=True)
+    subprocess.run(["npm", "install", "--silent", "--no-audit", "--prefix", directory, "prisma@7.10.1"], check=True)
 
 
 def write(path, text):
