@@ -11,6 +11,7 @@ from bank.models import Account, Line, Order
 from django import forms
 from django.contrib import admin
 from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
+from django.contrib.admin.options import TO_FIELD_VAR
 from django.contrib.admin.utils import flatten_fieldsets, unquote
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.crypto import salted_hmac
@@ -98,7 +99,11 @@ def locked(view):
     def wrapper(self, request, object_id, *args, **kwargs):
         # "Save as new" adds a row, and leaves this one alone.
         writes = request.method == "POST" and "_saveasnew" not in request.POST
-        with holding(getattr(self, "resource", ACCOUNT), [self.get_object(request, unquote(object_id))] if writes else []):
+        # The popup of a foreign key with `to_field` names its row by that field. The view refuses other fields.
+        field = request.POST.get(TO_FIELD_VAR, request.GET.get(TO_FIELD_VAR))
+        field = field if field and self.to_field_allowed(request, field) else None
+        rows = [self.get_object(request, unquote(object_id), field)] if writes else []
+        with holding(getattr(self, "resource", ACCOUNT), rows):
             return view(self, request, object_id, *args, **kwargs)
 
     return wrapper

@@ -35,7 +35,7 @@ def test_recipe(name):
     manage("shell", "--command", f"import pages; pages.try_{name}()")
 
 
-@pytest.mark.parametrize("name", ["inlines", "new_account", "list_editable", "actions", "own_options"])
+@pytest.mark.parametrize("name", ["inlines", "new_account", "list_editable", "actions", "popup", "own_options"])
 def test_admin_loses_no_change(name):
     manage("shell", "--command", f"import admin_pages; admin_pages.try_{name}()")
 

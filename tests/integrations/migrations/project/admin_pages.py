@@ -34,7 +34,12 @@ class Card(Model):
     account = models.ForeignKey(Account, models.CASCADE)
     credit = models.IntegerField()
     serial = models.UUIDField(default=uuid.uuid4)
+    number = models.UUIDField(default=uuid.uuid4, unique=True, editable=False)
     tags = models.ManyToManyField(Tag, blank=True)
+
+
+class Payment(Model):
+    card = models.ForeignKey(Card, models.CASCADE, to_field="number")
 
 
 class Overdraft(Model):
@@ -78,13 +83,14 @@ def double(_admin, _request, queryset):
         account.save()
 
 
+admin.site.register(Payment)
 AccountAdmin.inlines, AccountAdmin.actions, AccountAdmin.save_as = [Cards, Overdrafts, Notes], [double], True
 AccountAdmin.list_display, AccountAdmin.list_editable, AccountAdmin.ordering = ["id", "balance"], ["balance"], ["id"]
 settings.ROOT_URLCONF, urlpatterns = __name__, [path("", admin.site.urls)]
 ACCOUNT, LIST = "/bank/account/1/change/", "/bank/account/"
 
 with connection.schema_editor() as editor:
-    for model in (Tag, Card, Overdraft, Note):
+    for model in (Tag, Card, Payment, Overdraft, Note):
         editor.create_model(model)
 sql(script("--exempt-inserts"))
 account = Account.objects.create(balance=1)
@@ -166,6 +172,15 @@ def try_actions():
     assert column(Account, "balance") == [20, 4, 4]
     browser.post(LIST, {"action": "delete_selected", "_selected_action": [1, 2], "post": "yes"})
     assert (column(Account, "pk"), column(Card, "pk")) == ([3], [])
+
+
+def try_popup():
+    url = f"/bank/card/{card.number}/%s/?_to_field=number&_popup=1"
+    Page(browser, url % "change").post({"credit": 2})
+    assert column(Card, "credit") == [2]
+    assert browser.post("/bank/card/1/change/?_to_field=absent").status_code == 400
+    Page(browser, url % "delete").post({})
+    assert column(Card, "credit") == []
 
 
 def try_own_options():
