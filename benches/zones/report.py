@@ -27,6 +27,8 @@ MAIN_ROWS = {
     "eight free resources in one hold with a wait, in round trips",
     "a read of a lock's state with one caller, in round trips",
     "a read of a lock's state with eight callers, in round trips",
+    "a command while all nodes are near, ms",
+    "a command while all nodes are near, with a pinned cluster id, ms",
     "a command while one node is far, ms",
     "a command while one node is far, with a pinned cluster id, ms",
     "a command while one node is off, ms",
