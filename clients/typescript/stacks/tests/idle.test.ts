@@ -10,7 +10,6 @@ import { inspect } from "node:util";
 import { sql } from "drizzle-orm";
 import { fenced as onMysql2 } from "fencepost/guard/mysql2";
 import { fenced as onPg } from "fencepost/guard/pg";
-import type { Knex } from "knex";
 import { createConnection } from "mysql2/promise";
 import { Client } from "pg";
 
@@ -37,12 +36,6 @@ function freeze(url: string): void {
   else execFileSync("mariadb", [...server, "-e", wait], OPTIONS);
 }
 
-/** Knex hands out a connection of pg until its socket has closed, even after the server's fatal error. */
-async function connectionEnd(trx: Knex): Promise<void> {
-  const connection = (await (trx.client as Knex.Client).acquireConnection()) as Client;
-  await new Promise((resolve) => connection.once("end", resolve));
-}
-
 function cases<Handle>(
   name: string,
   dialect: keyof typeof LIMITS,
@@ -57,9 +50,7 @@ function cases<Handle>(
         const stack = open(url);
         t.after(() => stack.close());
         const warned = warnings(t);
-        let ended: Promise<void> | undefined;
         const work: Body<Handle> = async (tx) => {
-          if (name === "Knex" && dialect === "postgres") ended = connectionEnd(tx as Knex);
           await stack.save(tx, 1n);
           await execute(tx, LIMITS[dialect]);
           if (step === "event") await admit(2n);
@@ -81,8 +72,10 @@ function cases<Handle>(
           else if (name !== "Knex") assert.match(warned.join(), /idle-in-transaction timeout/);
         }
         assert.equal(await balance(), 0);
-        await ended;
-        await stack.fenced(stack.database, [fence(3n)], async (tx) => void (await stack.save(tx, 3n)));
+        const next = () => stack.fenced(stack.database, [fence(3n)], async (tx) => void (await stack.save(tx, 3n)));
+        // These two hand out a connection of pg until its socket has closed, even after the server's fatal error.
+        const mayGetDeadConnection = dialect === "postgres" && ["Knex", "Prisma"].includes(name);
+        await (mayGetDeadConnection ? next().catch(next) : next());
         assert.equal(await balance(), 3);
       });
     }
