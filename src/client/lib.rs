@@ -34,7 +34,7 @@
 //!   at most once.
 //! * **One cluster.** Before its first call, a client asks all of its endpoints which cluster they belong to.
 //!   If the responses differ, its calls fail with a [`ClusterMismatch`], which names both cluster ids. If the
-//!   cluster lost its disks and was formed anew, the client reports its leases as lost and uses the new cluster.
+//!   cluster lost its disks and was created again, the client reports its leases as lost and uses the new cluster.
 //!   With [`Options::cluster`], it never does, and works again once no endpoint answers for another cluster.
 //! * **Clear errors.** The client retries a call through elections and node failures until its timeout. The
 //!   error then says whether the call [can have had an effect](Error::can_have_had_effect), and keeps the last

@@ -17,7 +17,7 @@ public final class LeaseLostException extends FencepostException {
     REVOKED,
     /** Another process has taken the lock over under its holder name, as a resume does. */
     SUPERSEDED,
-    /** The cluster does not know its grant, or was formed anew. */
+    /** The cluster does not know its grant, or was created again. */
     UNKNOWN,
     /** This process has closed or detached it, or another one has released its lock. */
     RELEASED,
