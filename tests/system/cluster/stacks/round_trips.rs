@@ -1,6 +1,6 @@
 //! The round trips of a fenced transaction, as a proxy counts them, do not grow with the number of its locks.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use fencepost_guards::enforcement::Dialect;
 use fencepost_testing::{
@@ -18,7 +18,8 @@ use super::{
 const LOCKS: [u64; 3] = [1, 10, 100];
 
 /// The first transactions on each connection of a pool prepare statements, and a pool may check or reset a connection
-/// at any time. So the counts are judged when two attempts in a row agree.
+/// at any time: that of MariaDB's connector pings one that was unused for 500 ms. So only counts that two attempts share
+/// are judged.
 const ATTEMPTS_MAX: u32 = 30;
 
 /// The proxy gets all requests of a pipeline before it delivers the first response.
@@ -31,14 +32,14 @@ pub(super) async fn count(app: &mut Application, proxy: &Proxy, database: &Datab
             continue;
         }
         let limit = limit(stack, database.dialect, form);
-        let mut previous = None;
+        let mut seen = HashSet::new();
         for attempt in 1.. {
             let plain = transaction(app, proxy, &["begin"], &["end"]).await;
             let mut fenced = LOCKS;
             for (count, locks) in fenced.iter_mut().zip(LOCKS) {
                 *count = fenced_transaction(app, proxy, form, locks).await;
             }
-            let is_steady = previous.replace((plain, fenced)) == Some((plain, fenced));
+            let is_steady = !seen.insert((plain, fenced));
             if is_steady && fenced == [fenced[0]; LOCKS.len()] && fenced[0] <= plain + limit {
                 println!(
                     "{form:?} adds {} round trips",
@@ -48,7 +49,7 @@ pub(super) async fn count(app: &mut Application, proxy: &Proxy, database: &Datab
             }
             assert!(
                 attempt < ATTEMPTS_MAX,
-                "{form:?} may add {limit} round trips to {plain}, but takes {fenced:?} with {LOCKS:?} locks"
+                "{form:?} may add {limit} round trips to {plain}, but takes {fenced:?} with {LOCKS:?} locks; all counts: {seen:?}"
             );
         }
     }
