@@ -85,7 +85,9 @@ class CongestionTest {
 
   private void collapse() throws InterruptedException {
     occupy(Lane.IMMEDIATE).fail(Calls.ATTEMPT_MS, DOWN);
-    occupy(Lane.IMMEDIATE).complete(1, true); // The outage is over.
+    // This ends the outage. A prompt completion would also open the window, because no call waits.
+    occupy(Lane.IMMEDIATE).complete(Duration.ofHours(1).toMillis(), true);
+    assertEquals(Window.SIZE_MIN, window.size());
   }
 
   /** Leaves new work only the persist timer, however much the window grows. */
