@@ -43,8 +43,10 @@ func (s *sharedRequest) awaitEarlier(ctx context.Context, lease *Lease) error {
 	}
 	waiting, stop := context.WithCancel(ctx)
 	w := &earlierWait{request: s, lease: lease, stop: stop, watchEnded: make(chan struct{}), earlier: earlier}
-	go w.watch(waiting, cursor)
-	go w.poll(waiting)
+	var followers sync.WaitGroup
+	defer followers.Wait() // They use the hold, which the caller goes on to change.
+	followers.Go(func() { w.watch(waiting, cursor) })
+	followers.Go(func() { w.poll(waiting) })
 	sleep(waiting, s.waitLeft())
 	stop()
 	if needsRenewal, err := w.result(); err != nil || !needsRenewal {
