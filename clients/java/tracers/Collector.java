@@ -1,5 +1,3 @@
-package fencepost.tracers;
-
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.io.InputStream;
