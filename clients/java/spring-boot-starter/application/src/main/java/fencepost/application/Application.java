@@ -46,11 +46,16 @@ public class Application {
     work("job", FencepostLockProvider.current());
   }
 
+  /**
+   * Returns a body, which Spring sends at once. A graceful shutdown waits only for the servlet, so
+   * it can close the connection before Tomcat has sent an empty response.
+   */
   @PostMapping("/request")
-  void request() throws NotAcquiredException, InterruptedException {
+  String request() throws NotAcquiredException, InterruptedException {
     try (Lease lease = client.hold("request")) {
       work("request", lease.sequencer());
     }
+    return "the request is answered\n";
   }
 
   private void work(String name, Sequencer token) throws InterruptedException {
