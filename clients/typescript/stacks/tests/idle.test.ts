@@ -26,6 +26,8 @@ const LIMITS = {
   mysql: "SET SESSION idle_transaction_timeout = 1",
 };
 const OPTIONS = { timeout: 60_000 };
+/** How pg reports a statement on a connection that the server has ended. */
+const DEAD_CONNECTION = /is not queryable|Connection terminated unexpectedly|EPIPE|ECONNRESET|25P03/;
 
 /** Blocks the event loop until the server has ended the transaction that has written an account. */
 function freeze(url: string): void {
@@ -75,7 +77,10 @@ function cases<Handle>(
         const next = () => stack.fenced(stack.database, [fence(3n)], async (tx) => void (await stack.save(tx, 3n)));
         // These two hand out a connection of pg until its socket has closed, even after the server's fatal error.
         const mayGetDeadConnection = dialect === "postgres" && ["Knex", "Prisma"].includes(name);
-        await (mayGetDeadConnection ? next().catch(next) : next());
+        await next().catch((failure: unknown) => {
+          if (!mayGetDeadConnection || !DEAD_CONNECTION.test(inspect(failure, { depth: null }))) throw failure;
+          return next();
+        });
         assert.equal(await balance(), 3);
       });
     }
