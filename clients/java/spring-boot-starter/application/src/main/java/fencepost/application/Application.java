@@ -47,8 +47,8 @@ public class Application {
   }
 
   /**
-   * Returns a body, which Spring sends at once. A graceful shutdown waits only for the servlet, so
-   * it can close the connection before Tomcat has sent an empty response.
+   * Returns a body of known length, which is sent before the servlet returns. A graceful shutdown
+   * waits only for the servlet, so it can close the connection before an empty response is sent.
    */
   @PostMapping("/request")
   String request() throws NotAcquiredException, InterruptedException {
