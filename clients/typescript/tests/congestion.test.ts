@@ -195,6 +195,8 @@ test("a collapsed window and slow disks cost none of 1,000 waiters its position 
   await until(() => probes >= 1 + Math.ceil((1000 - MAIN_LONG_CALLS_MAX) / EXTRA_LONG_CALLS_MAX));
   advance(500);
   await until(() => acquire.requests.length === 2000);
+  // Only a larger window collapses. Then the grants belong to lost attempts, and cannot open it.
+  cluster.window.open();
   collapse();
   grants.respond();
   const claims = () => renew.requests.flatMap(({ items }) => items).length;
@@ -388,16 +390,25 @@ for (const [atLeastMs, rounds] of [[100, 2] as const, [2000, 3] as const]) {
   });
 }
 
-test("a minimum limits neither an election nor the requests after a group's first grant", BOUNDED, async (t) => {
+test("a minimum does not limit the requests after a group's first grant", BOUNDED, async (t) => {
   const { client, acquire, enqueue, serve, collapse } = await virtualCluster(t);
   enqueue(acquire);
   const options = { ...LONG, atLeastMs: 100, timeoutMs: 1000 };
   const names = Array.from({ length: NEAR_LIMIT }, (_, n) => `job/${n}`);
   collapse();
   const group = client.holdAll(names, options, () => {});
-  const leader = client.elect("leader", options, () => {});
-  await serve(Promise.all([group, leader]), Infinity, 800);
-  assert.equal(acquire.requests.length, NEAR_LIMIT + 1);
+  await serve(group, Infinity, 800);
+  assert.equal(acquire.requests.length, NEAR_LIMIT);
+});
+
+test("an election with a minimum is no scheduled job, and waits behind a batch", BOUNDED, async (t) => {
+  const { client, acquire, enqueue, serve, collapse, holdTogether } = await virtualCluster(t);
+  enqueue(acquire);
+  collapse();
+  const batch = holdTogether(20);
+  const leader = client.elect("leader", { ...LONG, atLeastMs: 100 }, () => {});
+  await serve(Promise.all([batch, leader]), Infinity, 100);
+  assert.equal(acquire.requests.at(-1)!.resource, "leader");
 });
 
 test("a first batch succeeds although starting it takes longer than the timeout", BOUNDED, async (t) => {
