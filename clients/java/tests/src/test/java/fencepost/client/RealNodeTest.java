@@ -55,8 +55,10 @@ class RealNodeTest {
         eventually(() -> renewals.getCount() == 0 || !lease.isHeld());
         assertFalse(watch.isDone() || waiter.isDone());
         lease.close();
-        assertTrue(waiter.get().token() > lease.token());
-        assertNotEquals(first, watch.get());
+        try (Lease next = waiter.get()) {
+          assertTrue(next.token() > lease.token());
+          assertNotEquals(first, watch.get());
+        }
       }
     }
   }
