@@ -267,9 +267,11 @@ memory.set_available(False)
 for hold in holds:
     hold.cancel()
     hold.release()
+    # `release` can return before the client's thread has begun the cleanup.
+    hold._acquisition.finished.wait()
 """
     path = f"import sys; sys.path = {sys.path!r}; import fencepost._operation as o"
-    command = [sys.executable, "-c", f"{path}; o.CANCELLED_SECONDS = 0.02{program}"]
+    command = [sys.executable, "-c", f"{path}; o.CANCELLED_SECONDS = 0{program}"]
     output = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE).stderr
     _, others = [line for line in output.splitlines() if "because the process exits" in line]
     assert others.startswith("19 more locks")
