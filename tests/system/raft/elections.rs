@@ -193,6 +193,7 @@ pub(crate) async fn with_partition_proxy() -> (Cluster, Proxy) {
 }
 
 #[tokio::test]
+#[ignore = "has a deadline; `.ci/run timed` runs it alone"]
 async fn an_isolated_node_does_not_depose_the_leader() {
     let (cluster, proxy) = with_partition_proxy().await;
     if cluster.leader().await.setup.id == 3 {
@@ -231,6 +232,7 @@ async fn an_isolated_node_does_not_depose_the_leader() {
 }
 
 #[tokio::test]
+#[ignore = "has a deadline; `.ci/run timed` runs it alone"]
 async fn a_busy_but_healthy_leader_is_not_deposed() {
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
