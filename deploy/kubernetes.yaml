@@ -125,7 +125,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: fencepost
-          image: "example.org/fencepost:0.2.0"
+          image: "example.org/fencepost:0.3.0"
           command: [fencepost, serve]
           env:
             - name: POD_NAME

@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>fencepost</groupId>
   <artifactId>fencepost-parent</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <packaging>pom</packaging>
   <name>fencepost</name>
   <description>Distributed locks with fencing tokens, and guards that check the tokens</description>

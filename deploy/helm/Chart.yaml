@@ -1,7 +1,7 @@
 apiVersion: v2
 name: fencepost
 description: A distributed lock service with fencing tokens
-version: 0.2.0
-appVersion: 0.2.0
+version: 0.3.0
+appVersion: 0.3.0
 # For StatefulSets whose pods count from 1.
 kubeVersion: ">=1.31.0-0"

@@ -3,7 +3,7 @@ module fencepost.invalid/examples
 go 1.27.0
 
 require (
-	fencepost.invalid/fencepost v0.2.0
+	fencepost.invalid/fencepost v0.3.0
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/jonboulle/clockwork v0.5.0
 	github.com/lib/pq v1.12.3

@@ -3,7 +3,7 @@ module fencepost.invalid/hosts
 go 1.27.0
 
 require (
-	fencepost.invalid/fencepost v0.2.0
+	fencepost.invalid/fencepost v0.3.0
 	github.com/aws/aws-lambda-go v1.55.1
 	github.com/awslabs/aws-lambda-go-api-proxy v0.16.2
 	github.com/go-chi/chi/v5 v5.5.0

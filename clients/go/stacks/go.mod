@@ -3,7 +3,7 @@ module fencepost.invalid/stacks
 go 1.27.0
 
 require (
-	fencepost.invalid/fencepost v0.2.0
+	fencepost.invalid/fencepost v0.3.0
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/lib/pq v1.12.3

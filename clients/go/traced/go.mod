@@ -3,7 +3,7 @@ module fencepost.invalid/traced
 go 1.27.0
 
 require (
-	fencepost.invalid/fencepost v0.2.0
+	fencepost.invalid/fencepost v0.3.0
 	github.com/DataDog/dd-trace-go/contrib/google.golang.org/grpc/v2 v2.12.0
 	github.com/DataDog/dd-trace-go/v2 v2.12.0
 	go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc v0.73.0

@@ -3,7 +3,7 @@
   <parent>
     <groupId>fencepost</groupId>
     <artifactId>fencepost-parent</artifactId>
-    <version>0.2.0</version>
+    <version>0.3.0</version>
   </parent>
   <artifactId>fencepost-guard</artifactId>
   <name>fencepost guards</name>

@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>fencepost</groupId>
   <artifactId>fencepost-packaging</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <description>An application in single jars, made with the default settings of two plugins</description>
   <properties>
     <maven.compiler.release>25</maven.compiler.release>

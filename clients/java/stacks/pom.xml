@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>fencepost</groupId>
   <artifactId>fencepost-stacks</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <description>The class path of the stacks and their tests. Spring Boot chooses the versions.</description>
   <properties>
     <boot.version>4.2.1</boot.version>

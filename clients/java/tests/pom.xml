@@ -3,7 +3,7 @@
   <parent>
     <groupId>fencepost</groupId>
     <artifactId>fencepost-parent</artifactId>
-    <version>0.2.0</version>
+    <version>0.3.0</version>
   </parent>
   <artifactId>fencepost-tests</artifactId>
   <description>The tests of all modules, which share a fake cluster and one JVM</description>

@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>fencepost</groupId>
   <artifactId>fencepost-hosts-http</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <description>Tests the filter with Spring MVC, and the guard's types with Jackson. .ci/hosts-http runs them.</description>
   <properties>
     <maven.compiler.release>25</maven.compiler.release>

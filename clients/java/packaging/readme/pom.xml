@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>fencepost</groupId>
   <artifactId>fencepost-readme</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <description>The libraries of the README's examples for metrics and Kotlin</description>
   <dependencies>
     <dependency>

@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>fencepost</groupId>
   <artifactId>fencepost-boot-application</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <description>Tests the starter. The script check sets boot.version.</description>
   <properties>
     <maven.compiler.release>25</maven.compiler.release>
