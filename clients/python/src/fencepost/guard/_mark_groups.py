@@ -1,8 +1,9 @@
 """Statements that raise the marks of several resources at once.
 
-The fences are sorted, and each resource appears once. A function returns True only if it has proof
-that all tokens were admitted. Otherwise it may have raised some marks, and the caller raises each
-half by itself: that admits an equal token again, and finds the first refusal.
+The fences are sorted, and each resource appears once. A refusal fails the statement. A function
+returns True only if it also has proof that all tokens were admitted, because a trigger or a policy
+can skip a row. Otherwise it may have raised some marks, and the caller raises each half by itself:
+that admits an equal token again, and finds the first refusal.
 """
 
 import json
@@ -16,20 +17,17 @@ from ._fence import Fence
 # With the longest names, a statement has 2.1 MB. MySQL's smallest default for a packet is 4 MB.
 _MYSQL_MARKS_MAX = 1000
 
-IF_ADMITTED = (
-    "ON CONFLICT (resource) DO UPDATE SET token = excluded.token"
-    " WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token"
-)
 
-
-def raise_in_postgres(executor: Executor, table: str, fences: Sequence[Fence]) -> Steps[bool]:
+def raise_in_postgres(
+    executor: Executor, table: str, fences: Sequence[Fence], on_conflict: str
+) -> Steps[bool]:
     # With one text parameter, all groups and drivers share a statement, and no codec applies.
     rows = [{"resource": f.resource, "issuer": f.issuer, "token": f.token} for f in fences]
     count = yield from executor.count(
         f"INSERT INTO {table} AS mark (resource, issuer, token) SELECT resource, issuer, token"
         " FROM ROWS FROM (json_to_recordset(CAST(CAST(? AS TEXT) AS JSON))"
         " AS (resource TEXT, issuer TEXT, token BIGINT)) WITH ORDINALITY"
-        f" ORDER BY ordinality {IF_ADMITTED}",
+        f" ORDER BY ordinality {on_conflict}",
         (json.dumps(rows, ensure_ascii=False),),
     )
     return count == len(fences)

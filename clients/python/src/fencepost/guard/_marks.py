@@ -1,9 +1,9 @@
 """The table of marks: its statements, their order, and the verdict. Adapters run the statements."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
-from functools import lru_cache
+from functools import cache, lru_cache, partial
 from itertools import groupby
 from typing import Literal, Protocol
 
@@ -12,7 +12,8 @@ from .._errors import FencepostError, InvalidArgumentError
 from . import _mark_groups as groups
 from ._cursor import Executor, Steps
 from ._dialects import check_dialect, quote_name, table_parts
-from ._driver_errors import is_missing_table, is_old_snapshot, is_trigger_refusal
+from ._driver_errors import is_missing_table, is_old_snapshot, is_sqlite_refusal, refusing_mark
+from ._earlier_writes import EarlierWrites, written_in_postgres
 from ._errors import (
     ForeignTokenError,
     MissingIssuerError,
@@ -43,17 +44,6 @@ _CREATE = {
     "issuer" TEXT NOT NULL,
     "token" INTEGER NOT NULL CHECK ("token" > 0)
 ) STRICT, WITHOUT ROWID""",
-}
-
-# The rollback unlocks the mark, and removes the savepoints, which could revive the transaction. Its
-# owner then ends a new one, which cannot write. SQLite has no such transactions.
-_ABORT = {
-    "postgresql": [
-        "ROLLBACK AND CHAIN",
-        "DO $$BEGIN RAISE 'fencepost has refused this transaction'; END$$",
-    ],
-    "mysql": ["ROLLBACK", "START TRANSACTION READ ONLY"],
-    "sqlite": ["ROLLBACK", "BEGIN"],
 }
 
 _OLD_SNAPSHOT = (
@@ -87,13 +77,6 @@ def create_table_sql(
     return _CREATE[name].format(_quote_table(table, name))
 
 
-def abort(executor: Executor, dialect: str) -> Steps[None]:
-    """Rolls back a transaction that the application has begun, and stops its later writes."""
-    for statement in _ABORT[dialect]:
-        with suppress(Exception):
-            yield from executor.count(statement, ())
-
-
 class Marks:
     """The marks that one call raises. `other_step` is a further way to create their table."""
 
@@ -116,28 +99,38 @@ class Marks:
         """Returns the content of each mark, in standard types."""
         return [(self._table, each.resource, each.issuer, each.token) for each in self._fences]
 
-    def raise_all(self, executor: Executor, dialect: str) -> Steps[None]:
-        """Raises the marks. After an error, the caller must keep the transaction from a commit."""
+    def raise_all(
+        self, executor: Executor, dialect: str, earlier: EarlierWrites | None = None
+    ) -> Steps[None]:
+        """Raises the marks. After an error, the caller must keep the transaction from a commit.
+
+        A refusal fails the transaction in PostgreSQL, which then answers no query. So the statement
+        itself reports `earlier` writes. That takes 0.1 ms, so ask only if you need the answer.
+        """
         for fence in self._fences:
             if self._issuer not in (None, fence.issuer):
-                foreign = ForeignTokenError(str(fence.issuer), str(self._issuer))
-                name_resource(foreign, fence.resource, (each.resource for each in self._fences))
-                raise foreign
+                with _naming(fence, self._fences):
+                    raise ForeignTokenError(str(fence.issuer), str(self._issuer))
         table = _quote_table(self._table, dialect)
         try:
             if dialect == "mysql":
                 yield from _raise_in_mysql(executor, table, self._fences)
             else:
-                raise_group = groups.raise_in_postgres if dialect == "postgresql" else None
-                yield from _raise_in_order(
-                    _raise_at_once, raise_group, executor, table, self._fences
-                )
+                yield from _raise_by_upsert(executor, dialect, table, self._fences, earlier)
         except Exception as error:
             if is_missing_table(error, self._table):
                 raise MissingTableError(self._missing(dialect)) from error
             if is_old_snapshot(error):
                 raise OldSnapshotError(_OLD_SNAPSHOT) from error
             raise
+
+    def ask_postgres(self, executor: Executor, earlier: EarlierWrites) -> Steps[None]:
+        """Looks for earlier writes that are still unknown. A failed transaction gives no answer."""
+        if earlier.exist is None:
+            marks = f"COALESCE(to_regclass('{_quote_table(self._table, 'postgresql')}'), 0)"
+            with suppress(Exception):
+                query = f"SELECT 1 AS written WHERE {written_in_postgres(marks)}"
+                earlier.exist = bool((yield from executor.rows(query, ())))
 
     def _missing(self, dialect: str) -> str:
         name = "postgres" if dialect == "postgresql" else dialect
@@ -153,11 +146,18 @@ def _is_group(fences: list[Fence]) -> bool:
     return 1 < len(fences) == len({fence.resource for fence in fences})
 
 
+@contextmanager
+def _naming(fence: Fence, fences: list[Fence]) -> Iterator[None]:
+    try:
+        yield
+    except RefusalError as error:
+        name_resource(error, fence.resource, (each.resource for each in fences))
+        raise
+
+
 def _raise_in_order(
-    raise_one: Callable[[Executor, str, Fence], Steps[None]],
-    raise_group: Callable[[Executor, str, list[Fence]], Steps[bool]] | None,
-    executor: Executor,
-    table: str,
+    raise_one: Callable[[Fence], Steps[None]],
+    raise_group: Callable[[list[Fence]], Steps[bool]] | None,
     fences: list[Fence],
 ) -> Steps[None]:
     """Halves a refused group, so that a stale holder keeps its marks locked for few round trips."""
@@ -165,36 +165,82 @@ def _raise_in_order(
     while parts:
         part = parts.pop()
         if raise_group and _is_group(part):
-            if not (yield from raise_group(executor, table, part)):
+            if not (yield from raise_group(part)):
                 half = len(part) // 2
                 parts += part[half:], part[:half]
             continue
         for fence in part:
-            try:
-                yield from raise_one(executor, table, fence)
-            except RefusalError as error:
-                name_resource(error, fence.resource, (each.resource for each in fences))
-                raise
+            with _naming(fence, fences):
+                yield from raise_one(fence)
 
 
-def _raise_at_once(executor: Executor, table: str, fence: Fence) -> Steps[None]:
-    upsert = (
-        f"INSERT INTO {table} AS mark (resource, issuer, token) VALUES (?, ?, ?)"
-        f" {groups.IF_ADMITTED}"
+@cache
+def _on_conflict(dialect: str, reports_writes: bool) -> str:
+    """A refusal fails the statement, with the mark in the message.
+
+    So a commit cannot overtake the verdict. Neither database has a function that raises an error.
+    """
+    if dialect == "sqlite":
+        refusal = (
+            "json_extract('{}', 'fencepost refuses: ' || mark.token"
+            " || ' ' || lower(hex(mark.issuer)) || ' ' || lower(hex(mark.resource)))"
+        )
+    else:
+        fields = ["mark.token"]
+        fields += (f"encode(convert_to(mark.{n}, 'UTF8'), 'hex')" for n in ("issuer", "resource"))
+        if reports_writes:
+            fields.append(written_in_postgres("mark.tableoid"))
+        refusal = f"CAST(concat_ws(' ', 'fencepost refuses:', {', '.join(fields)}) AS BIGINT)"
+    return (
+        "ON CONFLICT (resource) DO UPDATE SET token = CASE WHEN mark.issuer = excluded.issuer"
+        f" AND mark.token <= excluded.token THEN excluded.token ELSE {refusal} END"
     )
-    try:
-        if (yield from executor.count(upsert, (fence.resource, fence.issuer, fence.token))) == 1:
+
+
+def _raise_by_upsert(
+    executor: Executor, dialect: str, table: str, fences: list[Fence], earlier: EarlierWrites | None
+) -> Steps[None]:
+    on_conflict = _on_conflict(dialect, earlier is not None)
+
+    def judge_failure(error: Exception, presented: list[Fence]) -> None:
+        if not (mark := refusing_mark(error)):
             return
-    except Exception as error:
-        if not is_trigger_refusal(error):
+        if earlier:
+            earlier.exist = mark.has_written
+        for fence in presented:
+            if fence.resource == mark.resource:
+                with _naming(fence, fences):
+                    _judge(fence, mark.issuer, mark.token)
+
+    def raise_group(group: list[Fence]) -> Steps[bool]:
+        try:
+            return (yield from groups.raise_in_postgres(executor, table, group, on_conflict))
+        except Exception as error:
+            judge_failure(error, group)
             raise
-    [(issuer, mark)] = yield from executor.rows(
-        "SELECT MAX(issuer) AS issuer, CAST(MAX(token) AS TEXT) AS token"
-        f" FROM {table} WHERE resource = ?",
-        (fence.resource,),
-    )
-    _judge(fence, issuer, mark)
-    raise FencepostError(f"{table} did not store the token; check its triggers and policies")
+
+    def raise_one(fence: Fence) -> Steps[None]:
+        try:
+            count = yield from executor.count(
+                f"INSERT INTO {table} AS mark (resource, issuer, token) VALUES (?, ?, ?)"
+                f" {on_conflict}",
+                (fence.resource, fence.issuer, fence.token),
+            )
+            if count == 1:
+                return
+        except Exception as error:
+            if not is_sqlite_refusal(error):
+                judge_failure(error, [fence])
+                raise
+        [(issuer, mark)] = yield from executor.rows(
+            "SELECT MAX(issuer) AS issuer, CAST(MAX(token) AS TEXT) AS token"
+            f" FROM {table} WHERE resource = ?",
+            (fence.resource,),
+        )
+        _judge(fence, issuer, mark)
+        raise FencepostError(f"{table} did not store the token; check its triggers and policies")
+
+    yield from _raise_in_order(raise_one, raise_group if dialect == "postgresql" else None, fences)
 
 
 def _raise_in_mysql(executor: Executor, table: str, fences: list[Fence]) -> Steps[None]:
@@ -204,26 +250,19 @@ def _raise_in_mysql(executor: Executor, table: str, fences: list[Fence]) -> Step
     See "Why MySQL needs three statements" in docs/reference/sql.md.
     """
     yield from groups.lock_in_mysql(executor, table, fences)
-    yield from _raise_in_order(_raise_locked, groups.raise_locked_in_mysql, executor, table, fences)
+    yield from _raise_in_order(
+        partial(_raise_locked, executor, table),
+        partial(groups.raise_locked_in_mysql, executor, table),
+        fences,
+    )
 
 
 def _raise_locked(executor: Executor, table: str, fence: Fence) -> Steps[None]:
-    row = f"WHERE resource = {groups.literal(fence.resource)}"
-    # This reads the transaction's snapshot, and the UPDATE compares it with the newest row.
-    [(admissions,)] = yield from executor.rows(
-        f"SELECT CAST(MAX(admissions) AS CHAR) AS admissions FROM {table} {row}", ()
-    )
-    if admissions is not None:
-        count = yield from executor.count(
-            f"UPDATE {table} SET token = ?, admissions = admissions + 1 {row}"
-            f" AND issuer = {groups.literal(fence.issuer)} AND token <= ? AND admissions = ?",
-            (fence.token, fence.token, int(admissions)),
-        )
-        if count == 1:
-            return
+    if (yield from groups.raise_locked_in_mysql(executor, table, [fence])):
+        return
     [(stored, mark)] = yield from executor.rows(
         "SELECT HEX(MAX(issuer)) AS issuer, CAST(MAX(token) AS CHAR) AS token"
-        f" FROM {table} {row} FOR UPDATE",
+        f" FROM {table} WHERE resource = {groups.literal(fence.resource)} FOR UPDATE",
         (),
     )
     _judge(fence, stored and bytes.fromhex(stored).decode(errors="replace"), mark)
@@ -232,9 +271,9 @@ def _raise_locked(executor: Executor, table: str, fence: Fence) -> Steps[None]:
 
 def _judge(fence: Fence, issuer: str | None, mark: str | None) -> None:
     if issuer is not None and issuer != fence.issuer:
-        raise ForeignTokenError(str(fence.issuer), issuer)
+        raise ForeignTokenError(str(fence.issuer), issuer) from None
     if mark is not None and int(mark) > fence.token:
-        raise StaleTokenError(fence.token, int(mark))
+        raise StaleTokenError(fence.token, int(mark)) from None
 
 
 def _fences(tokens: Tokens, issuer: str | None) -> list[Fence]:

@@ -7,10 +7,11 @@ from typing import Any
 import asyncpg
 
 from .._errors import InvalidArgumentError
+from ._abort import abort
 from ._block import ENDED_INSIDE, NO_TRANSACTION, NOT_COMMITTED, Block
 from ._cursor import Row, Steps, arun, numbered
 from ._errors import TransactionError
-from ._marks import TABLE, Marks, Tokens, abort
+from ._marks import TABLE, Marks, Tokens
 
 __all__ = ["araise_mark", "fenced"]
 
@@ -111,7 +112,7 @@ async def _aborting(connection: Any) -> AsyncIterator[None]:
     try:
         yield
     except BaseException:
-        await arun(abort(_Executor(connection), _DIALECT))
+        await arun(abort(_Executor(connection), _DIALECT, None))
         raise
 
 

@@ -3,11 +3,12 @@
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
 
+from ._abort import abort
 from ._block import IN_SAVEPOINT, IS_ASYNC, IS_SYNC, NO_TRANSACTION, Block
 from ._cursor import Session, arun, run
 from ._drivers import Driver, Psycopg, driver_of
 from ._errors import TransactionError
-from ._marks import TABLE, Marks, Tokens, abort
+from ._marks import TABLE, Marks, Tokens
 
 __all__ = ["araise_mark", "fenced", "raise_mark"]
 
@@ -118,7 +119,7 @@ def _aborting(driver: Driver) -> Iterator[None]:
         yield
     except BaseException:
         with suppress(Exception), closing(driver.connection.cursor()) as cursor:
-            run(abort(Session(cursor, driver.dialect), driver.dialect))
+            run(abort(Session(cursor, driver.dialect), driver.dialect, None))
         raise
 
 
@@ -129,5 +130,5 @@ async def _aaborting(driver: Driver) -> AsyncIterator[None]:
     except BaseException:
         with suppress(Exception):
             async with driver.connection.cursor() as cursor:
-                await arun(abort(Session(cursor, driver.dialect), driver.dialect))
+                await arun(abort(Session(cursor, driver.dialect), driver.dialect, None))
         raise
