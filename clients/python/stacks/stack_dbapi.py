@@ -20,22 +20,26 @@ class Stack:
             return cursor.description and cursor.fetchall()
 
     @contextmanager
-    def block(self, begin, commit, rollback):
-        self.execute(begin)
+    def begin(self):
+        self.execute("BEGIN")
         try:
             yield
+            self.connection.commit()
         except BaseException:
-            self.execute(rollback)
+            self.connection.rollback()
             raise
-        self.execute(commit)
 
-    def begin(self):
-        return self.block("BEGIN", "COMMIT", "ROLLBACK")
-
+    @contextmanager
     def savepoint(self):
         self.savepoints += 1
         name = f"SAVEPOINT s{self.savepoints}"
-        return self.block(name, f"RELEASE {name}", f"ROLLBACK TO {name}")
+        self.execute(name)
+        try:
+            yield
+        except BaseException:
+            self.execute(f"ROLLBACK TO {name}")
+            raise
+        self.execute(f"RELEASE {name}")
 
     def fenced(self, fences):
         if getattr(self.connection, "closed", False) or not getattr(self.connection, "open", True):
@@ -77,4 +81,4 @@ else:
     import sqlite3
 
     connect = partial(sqlite3.connect, URL.path, timeout=BUSY_SECONDS, isolation_level=None)
-    serve(Stack(connect), "hidden-savepoints", "writes-after-refusal")
+    serve(Stack(connect), "hidden-savepoints")

@@ -93,7 +93,8 @@ def test_swallowed_refusal_fails_the_enclosing_block(db, committed):
             db.execute("INSERT INTO entries VALUES (2)")
             with pytest.raises(StaleTokenError):
                 raise_mark(db, fence(4))
-            db.execute("INSERT INTO entries VALUES (3)")
+            with pytest.raises(sqlite3.IntegrityError, match="roll it back"):
+                db.execute("INSERT INTO entries VALUES (3)")
 
     write(db, fence(5), 1)
     with pytest.raises(TransactionError):

@@ -49,10 +49,15 @@ def fence(token, resource="r"):
 
 
 def install_triggers(db: Database, *options: str) -> None:
-    """Applies the output of `fencepost guard sql` in PostgreSQL or SQLite."""
-    dialect = "sqlite" if db.dialect == "sqlite" else "postgres"
+    """Applies the output of `fencepost guard sql`."""
+    dialect = "postgres" if db.dialect == "postgresql" else db.dialect
     command = [os.environ["FENCEPOST_BINARY"], "guard", "sql", "--dialect", dialect, *options]
     script = subprocess.check_output(command, text=True)
+    if dialect == "mysql":  # Only the shell knows DELIMITER.
+        server = [f"--{key}={value}" for key, value in SERVERS["mysql"].items()]
+        shell = ["mariadb", "--no-defaults", *server, db.name]
+        subprocess.run(shell, input=script, text=True, check=True)
+        return
     with closing(db.connect()) as connection:
         if dialect == "sqlite":  # A line with a dot is a command of its shell.
             connection.executescript(re.sub(r"(?m)^\..*", "", script))

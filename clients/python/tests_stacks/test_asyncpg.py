@@ -1,5 +1,5 @@
 import asyncio
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 
 import asyncpg
 import pytest
@@ -81,10 +81,13 @@ async def test_refusal_in_a_savepoint_ends_the_transaction_and_gets_409(db, conn
             await insert(connection, fence(4), 2)
 
     db.deposit(fence(5))
-    async with connection.transaction():
-        await connection.execute("INSERT INTO entries VALUES (1)")
-        with pytest.raises(asyncpg.PostgresError) as caught:
-            await nest()
+    transaction = connection.transaction()
+    await transaction.start()
+    await connection.execute("INSERT INTO entries VALUES (1)")
+    with pytest.raises(asyncpg.PostgresError) as caught:
+        await nest()
+    with pytest.raises(TransactionError, match="not committed"):
+        await transaction.commit()
     assert db.entries() == []
 
     def app(*_):
@@ -95,6 +98,79 @@ async def test_refusal_in_a_savepoint_ends_the_transaction_and_gets_409(db, conn
         {"REQUEST_METHOD": "GET"}, lambda status, _: statuses.append(status)
     )
     assert statuses == ["409 Conflict"]
+
+
+async def write(connection, entry):
+    await connection.execute("INSERT INTO entries VALUES ($1)", entry)
+
+
+async def refuse(connection):
+    with pytest.raises(StaleTokenError):
+        await araise_mark(connection, fence(4))
+
+
+async def refuse_twice(connection):
+    await refuse(connection)
+    with pytest.raises(TransactionError, match="rollback"):
+        await araise_mark(connection, fence(5))
+
+
+async def refuse_and_write(connection):
+    await refuse(connection)
+    with pytest.raises(asyncpg.ReadOnlySQLTransactionError):
+        await write(connection, 2)
+
+
+async def refuse_in_savepoint(connection):
+    with pytest.raises(asyncpg.InvalidSavepointSpecificationError):
+        async with connection.transaction():
+            await araise_mark(connection, fence(4))
+
+
+@pytest.mark.parametrize("step", [refuse, refuse_twice, refuse_and_write, refuse_in_savepoint])
+@pytest.mark.parametrize("writes", [True, False])
+async def test_commit_after_a_refusal_fails_only_if_writes_are_lost(db, pool, step, writes):
+    db.deposit(fence(5))
+    with pytest.raises(TransactionError, match="not committed") if writes else nullcontext():
+        async with pool.acquire() as connection, connection.transaction():
+            await araise_mark(connection, fence(1, "valid"))
+            if writes:
+                await write(connection, 1)
+            await step(connection)
+    await insert(pool, fence(5), 3)
+    assert (db.entries(), db.marks()) == ([3], [5])
+
+
+async def test_commit_in_sql_fails_after_a_refusal(db, connection):
+    db.deposit(fence(5))
+    await connection.execute("BEGIN; INSERT INTO entries VALUES (1)")
+    await refuse(connection)
+    with pytest.raises(asyncpg.DataError, match="has undone the writes"):
+        await connection.execute("COMMIT")
+    assert not connection.is_in_transaction()
+
+
+async def test_swallowed_refusal_fails_the_enclosing_block(db, pool):
+    db.deposit(fence(5))
+    with pytest.raises(TransactionError, match="not committed"):
+        async with fenced(pool, fence(1, "valid")) as connection:
+            await refuse(connection)
+
+
+async def test_commit_fails_if_a_write_has_overtaken_the_mark(db, connection):
+    async def forget_to_wait():
+        async with connection.transaction():
+            tasks.append(asyncio.create_task(araise_mark(connection, fence(4))))
+            await write(connection, 1)
+
+    db.deposit(fence(5))
+    tasks = []
+    with pytest.raises(TransactionError, match="not committed"):
+        await forget_to_wait()
+    with pytest.raises(asyncpg.InterfaceError, match="another operation"):
+        await tasks[0]
+    await insert(connection, fence(5), 2)
+    assert db.entries() == [2]
 
 
 @pytest.mark.parametrize("target", ["pool", "connection"])

@@ -132,11 +132,12 @@ def test_refusal_unlocks_the_mark_and_ends_the_transaction(db, connection, autoc
     with pytest.raises(StaleTokenError):
         raise_mark(connection, fence(4))
     db.deposit(fence(6))
-    if db.dialect != "sqlite":
-        for statement in ["ROLLBACK TO s", "INSERT INTO entries VALUES (2)"]:
-            with pytest.raises(connection.Error):
-                execute(connection, statement)
-    commit(connection, autocommit)
+    for statement in ["ROLLBACK TO s", "INSERT INTO entries VALUES (2)"]:
+        with pytest.raises(connection.Error):
+            execute(connection, statement)
+    with suppress(TransactionError, connection.Error):
+        commit(connection, autocommit)
+    connection.rollback()
     assert db.entries() == []
     assert_is_as_before(db, connection, autocommit)
 
@@ -176,7 +177,9 @@ def test_connection_needs_a_rollback_after_a_failed_takeover(db, connection, aut
     with pytest.raises(StaleTokenError), fenced(connection, fence(4)):
         pass
     db.deposit(fence(5))
-    with pytest.raises(psycopg.errors.InFailedSqlTransaction):
+    with pytest.raises(TransactionError, match="rollback"), fenced(connection, fence(5)):
+        pass
+    with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
         insert(connection, 2)
     with pytest.raises(TransactionError, match="rollback"), fenced(connection, fence(5)):
         pass
@@ -193,8 +196,10 @@ async def test_async_connection_needs_a_rollback_after_a_failed_takeover(db):
         await connection.execute("INSERT INTO entries VALUES (1)")
         with pytest.raises(StaleTokenError):
             await fenced(connection, fence(4)).__aenter__()
-        with pytest.raises(psycopg.errors.InFailedSqlTransaction):
+        with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
             await connection.execute("INSERT INTO entries VALUES (2)")
+        with pytest.raises(TransactionError, match="not committed"):
+            await connection.commit()
     assert db.entries() == []
 
 
@@ -306,10 +311,14 @@ async def test_async_psycopg(db, autocommit):
             await connection.execute("INSERT INTO entries VALUES (1)")
         assert db.entries() == [1]
 
-        async with connection.transaction():
-            await connection.execute("INSERT INTO entries VALUES (2)")
-            with pytest.raises(StaleTokenError):
-                await araise_mark(connection, fence(4))
+        async def swallow():
+            async with connection.transaction():
+                await connection.execute("INSERT INTO entries VALUES (2)")
+                with pytest.raises(StaleTokenError):
+                    await araise_mark(connection, fence(4))
+
+        with pytest.raises(psycopg.DataError, match="has undone the writes"):
+            await swallow()
         assert db.entries() == [1]
 
         async def wait():

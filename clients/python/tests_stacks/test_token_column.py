@@ -13,6 +13,8 @@ from support import Database, install_triggers, only
 from fencepost import FencepostError
 from fencepost.guard import GuardedTable, StaleTokenError
 
+DIALECTS: dict[str, Any] = {"psycopg": "postgresql", "pymysql": "mysql", "sqlite3": "sqlite"}
+
 
 @pytest.fixture
 def cursor(db: Database) -> Iterator[Any]:
@@ -22,8 +24,7 @@ def cursor(db: Database) -> Iterator[Any]:
 
 
 def write(cursor: Any, name: str = "accounts", token: int = 5, **options: Any) -> None:
-    dialect: Any = "sqlite" if isinstance(cursor, sqlite3.Cursor) else "postgresql"
-    table = GuardedTable(name, dialect=dialect, **options)
+    table = GuardedTable(name, dialect=DIALECTS[type(cursor).__module__.split(".")[0]], **options)
     table.update(cursor, key=1, token=token, values={"balance": token})
 
 
@@ -33,7 +34,6 @@ def refusal(cursor: Any, name: str = "accounts") -> str:
     return str(raised.value)
 
 
-@only("postgresql", "sqlite")
 def test_table_needs_the_triggers_that_the_error_names(db: Database, cursor: Any) -> None:
     (options,) = re.findall("`fencepost guard sql --dialect [a-z]+ (.*?)`", refusal(cursor))
     assert db.balance() == 0
@@ -41,13 +41,14 @@ def test_table_needs_the_triggers_that_the_error_names(db: Database, cursor: Any
     write(cursor)
     with pytest.raises(StaleTokenError):
         write(cursor, token=4)
-    counted = Mock(wraps=cursor, rowcount=1)
-    GuardedTable("accounts", dialect=db.dialect).update(counted, key=1, token=6, values={})
+    table, counted = GuardedTable("accounts", dialect=db.dialect), Mock(wraps=cursor, rowcount=1)
+    if db.dialect == "mysql":  # Only the first update looks for the triggers.
+        table.update(cursor, key=1, token=5, values={})
+    table.update(counted, key=1, token=6, values={})
     counted.execute.assert_called_once()
     assert db.run("SELECT fencing_token FROM accounts WHERE id = 1") == [6]
 
 
-@only("postgresql", "sqlite")
 def test_error_names_the_options_for_other_writers(db: Database, cursor: Any) -> None:
     options = re.findall("`(--.*?)`", refusal(cursor))
     install_triggers(db, "--table=accounts", *" ".join(options).split())
@@ -56,7 +57,6 @@ def test_error_names_the_options_for_other_writers(db: Database, cursor: Any) ->
     assert db.run("SELECT balance FROM accounts") == [7]
 
 
-@only("postgresql", "sqlite")
 def test_error_names_the_key_and_the_token_column(db: Database, cursor: Any) -> None:
     db.run(
         "CREATE TABLE cards (number BIGINT NOT NULL PRIMARY KEY, balance BIGINT)",
@@ -70,7 +70,6 @@ def test_error_names_the_key_and_the_token_column(db: Database, cursor: Any) -> 
     assert db.run("SELECT mark FROM cards") == [5]
 
 
-@only("postgresql", "sqlite")
 def test_unmapped_column_needs_no_triggers(db: Database, cursor: Any) -> None:
     write(cursor, unmapped_column=True)
     assert db.balance() == 5
@@ -109,6 +108,35 @@ def test_partitioned_table_with_a_schema_and_capitals(db: Database, cursor: Any)
     write(cursor, "Bank.All")
     write(cursor, "part", token=6)
     assert db.run("SELECT balance FROM part") == [6]
+
+
+@only("mysql")
+def test_mysql_remembers_no_refusal(db: Database, cursor: Any) -> None:
+    table = GuardedTable(f"{db.name}.accounts", dialect="mysql")
+    for _ in range(2):
+        with pytest.raises(FencepostError, match="--dialect mysql"):
+            table.update(cursor, key=1, token=5, values={"balance": 1})
+    assert db.balance() == 0
+    install_triggers(db, "--table=accounts")
+    table.update(cursor, key=1, token=5, values={"balance": 1})
+    assert db.balance() == 1
+
+
+@only("mysql")
+def test_mysql_refuses_only_what_it_can_see(db: Database, cursor: Any) -> None:
+    db.run("CREATE VIEW v AS SELECT * FROM accounts")
+    write(cursor, "v")
+    cursor.execute("CREATE TEMPORARY TABLE scratch AS SELECT * FROM accounts")
+    write(cursor, "scratch")
+    cursor.execute("LOCK TABLES accounts WRITE")
+    refusal(cursor)
+    cursor.execute("UNLOCK TABLES")
+    install_triggers(db, "--table=accounts")
+    db.run("RENAME TABLE accounts TO renamed")
+    cursor.execute("LOCK TABLES renamed WRITE")
+    write(cursor, "renamed", token=6)
+    cursor.execute("UNLOCK TABLES")
+    assert db.run("SELECT balance FROM renamed WHERE id = 1") == [6]
 
 
 @only("sqlite")

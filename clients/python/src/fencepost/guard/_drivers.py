@@ -1,4 +1,4 @@
-"""How each DB-API driver shows its transaction, and begins one that only the block can commit."""
+"""How each DB-API driver shows and aborts a transaction, and begins one for a block."""
 
 import re
 import warnings
@@ -11,11 +11,15 @@ from contextlib import (
     contextmanager,
     suppress,
 )
-from functools import cache, lru_cache
+from functools import cache, lru_cache, partial
 from typing import Any
 
 from .._errors import InvalidArgumentError
+from . import _abort, _sqlite_abort
+from ._abort import Abort
 from ._block import ENDED_INSIDE, NEEDS_ROLLBACK, NOT_COMMITTED, UNKNOWN_OWNER
+from ._commit_hooks import hook_mysql, hook_psycopg
+from ._cursor import Session, Steps, arun, run
 from ._driver_errors import MYSQL_IN_TRANSACTION, MYSQL_NO_VARIABLE, code_of, is_missing_savepoint
 from ._errors import TransactionError
 
@@ -61,6 +65,18 @@ class Driver(ABC):
     @abstractmethod
     def transaction(self) -> AbstractContextManager[None]:
         """Commits at its end, or rolls back and raises an error."""
+
+    @abstractmethod
+    def abort(self, abort: Abort) -> None:
+        """Replaces the transaction, as `_abort.py` describes."""
+
+    def has_written(self) -> bool | None:
+        """Returns whether the transaction has written, or None if that takes a round trip."""
+        return None
+
+    def takes_over(self) -> bool:
+        """Returns whether a block without an owner would also end earlier statements."""
+        return False
 
     def autocommits(self) -> bool:
         return autocommits(self.connection, self.dialect)
@@ -120,6 +136,9 @@ class _Postgres(Driver):
     def in_transaction(self) -> bool:
         return self._status() != _IDLE
 
+    def has_written(self) -> bool | None:
+        return None if self.in_transaction() else False
+
     def check_still_open(self) -> None:
         # On a lost connection, psycopg's `transaction()` would end without an error.
         if self._status() == _UNKNOWN:
@@ -169,9 +188,31 @@ class Psycopg(_Postgres):
             raise TransactionError(NEEDS_ROLLBACK)
         return self._depth > 0
 
+    def takes_over(self) -> bool:
+        return self.in_transaction()
+
+    def abort(self, abort: Abort) -> None:
+        with closing(self.connection.cursor()) as cursor:
+            run(self._abort_steps(abort, cursor))
+
+    async def aabort(self, abort: Abort) -> None:
+        async with self.connection.cursor() as cursor:
+            await arun(self._abort_steps(abort, cursor))
+
+    def _abort_steps(self, abort: Abort, cursor: Any) -> Steps[None]:
+        if abort.earlier.exist is None and not self.in_transaction():  # A commit has failed.
+            abort.earlier.exist = True
+        if abort.earlier.exist is not False:
+            # This comes first, because the commit of another task may be waiting.
+            hook_psycopg(self.connection, abort.earlier)
+        # The names that `transaction()` chooses.
+        savepoints = [f"_pg3_{level + 1}" for level in range(self._depth or 0)]
+        run_script = partial(cursor.execute, prepare=False, binary=False)
+        return abort.in_postgres(Session(cursor, self.dialect), run_script, savepoints)
+
     @contextmanager
     def transaction(self) -> Iterator[None]:
-        is_finished = False
+        is_finished, takes_over = False, self.takes_over()
         try:
             # This forbids commit() and rollback(). In an implicit transaction, it is a savepoint.
             with self.connection.transaction():
@@ -183,13 +224,14 @@ class Psycopg(_Postgres):
             if self.in_transaction():
                 self.connection.commit()
         except BaseException:
-            with suppress(Exception):
-                self.connection.rollback()
+            if not takes_over:  # Otherwise, the abort must see the earlier writes.
+                with suppress(Exception):
+                    self.connection.rollback()
             raise
 
     @asynccontextmanager
     async def atransaction(self) -> AsyncIterator[None]:
-        is_finished = False
+        is_finished, takes_over = False, self.takes_over()
         try:
             async with self.connection.transaction():
                 yield
@@ -199,14 +241,19 @@ class Psycopg(_Postgres):
                 raise TransactionError(NOT_COMMITTED)
             await self.connection.commit()
         except BaseException:
-            with suppress(Exception):
-                await self.connection.rollback()
+            if not takes_over:
+                with suppress(Exception):
+                    await self.connection.rollback()
             raise
 
 
 class _Psycopg2(_Postgres):
     def _status(self) -> int:
         return int(self.connection.get_transaction_status())
+
+    def abort(self, abort: Abort) -> None:
+        with closing(self.connection.cursor()) as cursor:
+            run(abort.in_postgres(Session(cursor, self.dialect), cursor.execute))
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
@@ -248,6 +295,12 @@ class _MySql(Driver):
                 raise
         return self._refuses_setting(names[1])
 
+    def abort(self, abort: Abort) -> None:
+        # An ordinary account cannot ask whether the transaction has written, so it may have.
+        hook_mysql(self.connection)
+        with closing(self.connection.cursor()) as cursor:
+            run(_abort.abort(Session(cursor, self.dialect), self.dialect, has_written=None))
+
     def _refuses_setting(self, name: str) -> bool:
         """Gives the next transaction the session's value, which fails inside a transaction."""
         try:
@@ -280,6 +333,15 @@ class _Sqlite(Driver):
     def has_owner(self) -> bool:
         # With autocommit=False, the driver begins all transactions, and one is always open.
         return getattr(self.connection, "autocommit", None) is not False and super().has_owner()
+
+    def has_written(self) -> bool:
+        return _sqlite_abort.has_written(self.connection)
+
+    def takes_over(self) -> bool:
+        return self.has_written()
+
+    def abort(self, abort: Abort) -> None:
+        _sqlite_abort.abort_sqlite(self.connection, abort.earlier.exist)
 
     @contextmanager
     def transaction(self) -> Iterator[None]:

@@ -13,10 +13,12 @@ class EarlierWrites:
 def written_in_postgres(marks: str) -> str:
     """Returns a condition for earlier writes. `marks` is SQL for the oid of the table of marks.
 
-    A write locks its table until the transaction ends, or a savepoint undoes the write.
+    A write locks its table until the transaction ends, or a savepoint undoes the write. Without
+    the CASE, `pg_get_indexdef` would also get other sessions' indexes, and wait for their DDL.
     """
     return (
-        "EXISTS (SELECT FROM pg_catalog.pg_locks WHERE pid = pg_backend_pid()"
-        f" AND relation <> {marks} AND pg_get_indexdef(relation) IS NULL"
-        " AND mode NOT IN ('AccessShareLock', 'RowShareLock', 'SIReadLock'))"
+        "EXISTS (SELECT FROM pg_catalog.pg_locks WHERE CASE WHEN pid = pg_backend_pid()"
+        f" AND relation <> {marks}"
+        " AND mode NOT IN ('AccessShareLock', 'RowShareLock', 'SIReadLock')"
+        " THEN pg_get_indexdef(relation) IS NULL END)"
     )

@@ -26,8 +26,9 @@ class GuardedTable:
         dialect: "postgresql" for psycopg, "mysql" for PyMySQL and mysqlclient, or "sqlite".
         key_column: A unique column.
         token_column: A BIGINT column. NULL admits any token.
-        unmapped_column: Declares that no ORM maps the token column. Otherwise, in PostgreSQL and
-            SQLite, the table must have the triggers of `fencepost guard sql --table`.
+        unmapped_column: Declares that no ORM maps the token column. Otherwise the table must have
+            the triggers of `fencepost guard sql --table`. MySQL, unlike MariaDB, shows their
+            absence only to an account with the privilege TRIGGER.
     """
 
     def __init__(
@@ -61,7 +62,7 @@ class GuardedTable:
             mark=mark, **names
         )
         self._triggers = None
-        if not unmapped_column and dialect != "mysql":  # MySQL hides them from most accounts.
+        if not unmapped_column:
             self._triggers = Triggers(dialect, parts, key_column, token_column)
             self._checks += f" AND {self._triggers.condition()}"
         self._catalog = self._dialect.catalog.format(**names)
@@ -103,7 +104,11 @@ class GuardedTable:
         session = Session(cursor, self._dialect_name)
         # The second UPDATE runs if the SELECT has made the checks, and the row admits the token.
         # The row may be new, or the token above a lower bound of the limit.
-        for attempt in ((update + self._checks, (*parameters, key, token)), (update, parameters)):
+        attempts = [(update + self._checks, (*parameters, key, token)), (update, parameters)]
+        if self._triggers and self._triggers.needs_query:
+            yield from self._admitting_mark(session, key, token)  # This locks the row.
+            yield from self._require_triggers(session)
+        for attempt in attempts:
             try:
                 count = yield from session.count(*attempt)
             except Exception as error:
@@ -118,13 +123,16 @@ class GuardedTable:
                     f"the cursor reports no usable row count for {self._table} ({count}), so the"
                     " update may have been applied; roll back"
                 )
-            if self._triggers and not (yield from self._triggers.exist(session)):
-                raise FencepostError(self._triggers.advice())
+            yield from self._require_triggers(session)
         # MySQL does not count a row that already had these values.
         if self._dialect_name != "mysql" or mark != token:
             raise FencepostError(
                 f"{self._table} ignored an update; check its triggers and policies"
             )
+
+    def _require_triggers(self, session: Session) -> Steps[None]:
+        if self._triggers and not (yield from self._triggers.exist(session)):
+            raise FencepostError(self._triggers.advice())
 
     def _update(
         self, key: object, token: int, values: Mapping[str, object]

@@ -7,8 +7,9 @@ from typing import Any
 import asyncpg
 
 from .._errors import InvalidArgumentError
-from ._abort import abort
+from ._abort import Abort, owning
 from ._block import ENDED_INSIDE, NO_TRANSACTION, NOT_COMMITTED, Block
+from ._commit_hooks import hook_asyncpg
 from ._cursor import Row, Steps, arun, numbered
 from ._errors import TransactionError
 from ._marks import TABLE, Marks, Tokens
@@ -40,8 +41,9 @@ async def araise_mark(
     """Fences the rest of a transaction that you commit. The arguments are those of `fenced`."""
     if _is_pool(connection) or not connection.is_in_transaction():
         raise TransactionError(NO_TRANSACTION)
-    async with _aborting(connection):
-        await arun(Marks(tokens, table, issuer).raise_all(_Executor(connection), _DIALECT))
+    async with _aborting(connection) as abort:
+        abort.marks = marks = Marks(tokens, table, issuer)
+        await arun(marks.raise_all(_Executor(connection), _DIALECT, abort.question()))
 
 
 def _is_pool(connection: object) -> bool:
@@ -61,14 +63,15 @@ async def _pooled_block(pool: Any, marks: Marks) -> AsyncIterator[Any]:
 async def _block(connection: Any, marks: Marks) -> AsyncIterator[Any]:
     # asyncpg begins no transaction by itself, so an open one has an owner.
     if connection.is_in_transaction():
-        async with _aborting(connection):
-            await arun(marks.raise_all(_Executor(connection), _DIALECT))
+        async with _aborting(connection, marks) as abort:
+            await arun(marks.raise_all(_Executor(connection), _DIALECT, abort.question()))
         yield connection
         _require_open(connection)
         return
     async with _transaction(connection):
-        await arun(marks.raise_all(_Executor(connection), _DIALECT))
-        yield connection
+        with owning(connection):
+            await arun(marks.raise_all(_Executor(connection), _DIALECT))
+            yield connection
         _require_open(connection)
 
 
@@ -108,11 +111,16 @@ async def _transaction(connection: Any) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _aborting(connection: Any) -> AsyncIterator[None]:
+async def _aborting(connection: Any, marks: Marks | None = None) -> AsyncIterator[Abort]:
+    abort = Abort(connection, marks, has_written=lambda: None)
     try:
-        yield
-    except BaseException:
-        await arun(abort(_Executor(connection), _DIALECT, None))
+        yield abort
+    except BaseException as error:
+        abort.fail_enclosing_block()
+        with suppress(Exception):
+            hook_asyncpg(connection, abort.earlier)
+            await arun(abort.in_postgres(_Executor(connection), connection.execute))
+        abort.explain(error)
         raise
 
 

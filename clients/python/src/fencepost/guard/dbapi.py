@@ -3,18 +3,15 @@
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, closing, contextmanager, nullcontext, suppress
 
-from ._abort import abort
+from ._abort import Abort, is_owned, owning
 from ._block import IN_SAVEPOINT, IS_ASYNC, IS_SYNC, NO_TRANSACTION, Block
 from ._cursor import Session, arun, run
 from ._drivers import Driver, Psycopg, driver_of
+from ._earlier_writes import EarlierWrites
 from ._errors import TransactionError
 from ._marks import TABLE, Marks, Tokens
 
 __all__ = ["araise_mark", "fenced", "raise_mark"]
-
-
-# The ids of the connections whose transaction a block has begun. Some have no weak references.
-_owned: set[int] = set()
 
 
 def fenced[C](
@@ -42,10 +39,11 @@ def raise_mark(
     if driver.is_async:
         raise TransactionError(IS_ASYNC)
     _require_transaction(driver)
-    with _aborting(driver):
+    with _aborting(driver) as abort:
+        abort.marks = marks = Marks(tokens, table, issuer)
         if driver.in_savepoint():
             raise TransactionError(IN_SAVEPOINT)
-        _raise(driver, Marks(tokens, table, issuer))
+        _raise(driver, marks, abort.question())
 
 
 async def araise_mark(
@@ -53,13 +51,14 @@ async def araise_mark(
 ) -> None:
     """`raise_mark` for psycopg's `AsyncConnection`."""
     driver = driver_of(connection)
-    if not driver.is_async:
+    if not (isinstance(driver, Psycopg) and driver.is_async):
         raise TransactionError(IS_SYNC)
     _require_transaction(driver)
-    async with _aaborting(driver):
+    async with _aaborting(driver) as abort:
+        abort.marks = marks = Marks(tokens, table, issuer)
         if driver.in_savepoint():
             raise TransactionError(IN_SAVEPOINT)
-        await _araise(driver, Marks(tokens, table, issuer))
+        await _araise(driver, marks, abort.question())
 
 
 def _require_transaction(driver: Driver) -> None:
@@ -71,64 +70,66 @@ def _require_transaction(driver: Driver) -> None:
 @contextmanager
 def _block[C](connection: C, marks: Marks) -> Iterator[C]:
     driver = driver_of(connection)
-    if id(connection) in _owned or driver.has_owner():
-        with _aborting(driver):
-            _raise(driver, marks)
+    if is_owned(connection) or driver.has_owner():
+        with _aborting(driver, marks) as abort:
+            _raise(driver, marks, abort.question())
         yield connection
         driver.check_still_open()
         return
     # An error also undoes the writes before the block, so the later ones must not commit alone.
-    takes_over = isinstance(driver, Psycopg) and driver.in_transaction()
-    _owned.add(id(connection))
-    try:
-        with _aborting(driver) if takes_over else nullcontext(), driver.transaction():
-            _raise(driver, marks)
-            yield connection
-    finally:
-        _owned.discard(id(connection))
+    aborting = _aborting(driver, marks) if driver.takes_over() else nullcontext()
+    with aborting, driver.transaction(), owning(connection):
+        _raise(driver, marks)
+        yield connection
 
 
 @asynccontextmanager
 async def _ablock[C](connection: C, marks: Marks) -> AsyncIterator[C]:
     driver = Psycopg(connection)
     if driver.has_owner():
-        async with _aaborting(driver):
-            await _araise(driver, marks)
+        async with _aaborting(driver, marks) as abort:
+            await _araise(driver, marks, abort.question())
         yield connection
         driver.check_still_open()
         return
-    takes_over = driver.in_transaction()
-    async with _aaborting(driver) if takes_over else nullcontext(), driver.atransaction():
-        await _araise(driver, marks)
-        yield connection
+    aborting = _aaborting(driver, marks) if driver.takes_over() else nullcontext()
+    async with aborting, driver.atransaction():
+        with owning(connection):
+            await _araise(driver, marks)
+            yield connection
 
 
-def _raise(driver: Driver, marks: Marks) -> None:
+def _raise(driver: Driver, marks: Marks, earlier: EarlierWrites | None = None) -> None:
     with closing(driver.connection.cursor()) as cursor:
-        run(marks.raise_all(Session(cursor, driver.dialect), driver.dialect))
+        run(marks.raise_all(Session(cursor, driver.dialect), driver.dialect, earlier))
 
 
-async def _araise(driver: Driver, marks: Marks) -> None:
+async def _araise(driver: Driver, marks: Marks, earlier: EarlierWrites | None = None) -> None:
     async with driver.connection.cursor() as cursor:
-        await arun(marks.raise_all(Session(cursor, driver.dialect), driver.dialect))
+        await arun(marks.raise_all(Session(cursor, driver.dialect), driver.dialect, earlier))
 
 
 @contextmanager
-def _aborting(driver: Driver) -> Iterator[None]:
+def _aborting(driver: Driver, marks: Marks | None = None) -> Iterator[Abort]:
+    abort = Abort(driver.connection, marks, driver.has_written)
     try:
-        yield
-    except BaseException:
-        with suppress(Exception), closing(driver.connection.cursor()) as cursor:
-            run(abort(Session(cursor, driver.dialect), driver.dialect, None))
+        yield abort
+    except BaseException as error:
+        abort.fail_enclosing_block()
+        with suppress(Exception):
+            driver.abort(abort)
+        abort.explain(error)
         raise
 
 
 @asynccontextmanager
-async def _aaborting(driver: Driver) -> AsyncIterator[None]:
+async def _aaborting(driver: Psycopg, marks: Marks | None = None) -> AsyncIterator[Abort]:
+    abort = Abort(driver.connection, marks, driver.has_written)
     try:
-        yield
-    except BaseException:
+        yield abort
+    except BaseException as error:
+        abort.fail_enclosing_block()
         with suppress(Exception):
-            async with driver.connection.cursor() as cursor:
-                await arun(abort(Session(cursor, driver.dialect), driver.dialect, None))
+            await driver.aabort(abort)
+        abort.explain(error)
         raise

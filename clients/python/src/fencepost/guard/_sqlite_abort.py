@@ -1,0 +1,120 @@
+"""The abort of `_abort.py` for sqlite3, which has no read-only transactions.
+
+Temporary triggers refuse the later writes, and a broken foreign key fails the commit. Both touch
+only the temporary database, so the replacement locks nothing.
+"""
+
+from contextlib import closing, suppress
+from typing import Any
+
+from ._abort import NOTHING_LOST
+from ._cursor import as_texts
+
+# SQLITE_DBCONFIG_ENABLE_FKEY. Unlike the pragma, it also works inside a transaction.
+_FOREIGN_KEYS = 1002
+_MESSAGE = "fencepost: a refusal or an error has ended this transaction; roll it back"
+
+
+def has_written(connection: Any) -> bool:
+    """Returns False only if the transaction has certainly changed no page of any database."""
+    if not connection.in_transaction:
+        return False
+    with suppress(Exception):
+        return not all(
+            _is_unchanged(connection, _quote(schema), is_file=bool(file))
+            for _, schema, file in _rows(connection, "PRAGMA database_list")
+        )
+    return True
+
+
+def _is_unchanged(connection: Any, schema: str, *, is_file: bool) -> bool:
+    """SQLite ignores a request for another journal mode once the transaction has changed a page.
+
+    Nothing else in sqlite3 shows this: it lacks `sqlite3_txn_state`, and its count of changes is
+    that of the connection.
+    """
+    pragma = f"PRAGMA {schema}.journal_mode"
+    [[mode]] = _rows(connection, pragma)
+    if is_file:
+        # Inside a transaction, a change to or from WAL is an error, so the mode stays as it is.
+        try:
+            _rows(connection, f"{pragma} = {'delete' if mode == 'wal' else 'wal'}")
+        except connection.OperationalError as error:
+            return "wal mode from within a transaction" in str(error)
+        return False
+    try:
+        return _rows(connection, f"{pragma} = {'memory' if mode == 'off' else 'off'}") != [[mode]]
+    finally:
+        _rows(connection, f"{pragma} = {mode}")
+
+
+def abort_sqlite(connection: Any, has_written: bool | None) -> None:
+    """Replaces the transaction. `has_written` is None if that is unknown."""
+    loses_writes = has_written is not False
+    # The triggers of a replacement may be committed, so they depend on a flag that ends with it.
+    # If the application uses that flag too, they would refuse its next attempt.
+    uses_flag = _rows(connection, "PRAGMA defer_foreign_keys") == [["1"]]
+    with suppress(connection.OperationalError):
+        _rows(connection, f"ROLLBACK TO {NOTHING_LOST}")
+        loses_writes = uses_flag = False
+    if connection.in_transaction:
+        _rows(connection, "ROLLBACK")
+    try:
+        # Inside the replacement, this would take a lock.
+        tables = [row[:3] for row in _rows(connection, "PRAGMA table_list")]
+    except connection.OperationalError:  # Another writer has locked the database.
+        tables = []
+    _rows(connection, "BEGIN")
+    # A virtual table cannot have triggers.
+    if loses_writes or uses_flag or not tables or any(kind == "virtual" for *_, kind in tables):
+        _fail_commit(connection)
+        _refuse_writes(connection, tables, "true")
+        return
+    _rows(connection, "PRAGMA defer_foreign_keys = ON")
+    # The first write of a later transaction disables the triggers for good.
+    condition = (
+        f"total_changes() = {connection.total_changes:d}"
+        " AND (SELECT defer_foreign_keys FROM pragma_defer_foreign_keys)"
+    )
+    _refuse_writes(connection, tables, condition)
+    _rows(connection, f"SAVEPOINT {NOTHING_LOST}")
+
+
+def _fail_commit(connection: Any) -> None:
+    """The commit counts the broken key, even if foreign keys are turned off again by then."""
+    was_on = connection.getconfig(_FOREIGN_KEYS)
+    connection.setconfig(_FOREIGN_KEYS, True)
+    try:
+        _rows(
+            connection,
+            "CREATE TEMP TABLE fencepost_refusal (id PRIMARY KEY,"
+            " parent REFERENCES fencepost_refusal DEFERRABLE INITIALLY DEFERRED)",
+        )
+        _rows(connection, "INSERT INTO temp.fencepost_refusal VALUES (1, 2)")
+    finally:
+        connection.setconfig(_FOREIGN_KEYS, was_on)
+
+
+def _refuse_writes(connection: Any, tables: list[list[str]], condition: str) -> None:
+    for schema, table, kind in tables:
+        if kind != "table" or table.lower().startswith("sqlite_"):
+            continue
+        for event in "INSERT", "UPDATE", "DELETE":
+            name = _quote(f"fencepost: {schema}.{table}: {event}")
+            _rows(connection, f"DROP TRIGGER IF EXISTS temp.{name}")
+            _rows(
+                connection,
+                f"CREATE TEMP TRIGGER {name} BEFORE {event} ON {_quote(schema)}.{_quote(table)}"
+                f" WHEN {condition} BEGIN SELECT RAISE(ABORT, '{_MESSAGE}'); END",
+            )
+
+
+def _rows(connection: Any, statement: str) -> list[list[str]]:
+    """Returns texts, whatever the connection's factories are."""
+    with closing(connection.cursor()) as cursor:
+        cursor.row_factory = None
+        return [[cell or "" for cell in as_texts(row)] for row in cursor.execute(statement)]
+
+
+def _quote(name: str) -> str:
+    return '"{}"'.format(name.replace('"', '""'))
