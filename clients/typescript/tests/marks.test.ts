@@ -8,7 +8,7 @@ import initSqlJs from "sql.js";
 import { responseTo } from "../src/guard/admission.js";
 import { marksTableSql, type Fences, type MarkOptions } from "../src/guard/index.js";
 import { parseBlock, parseMarks } from "../src/guard/transactions/arguments.js";
-import { controlsTransaction, firstValue, type Statement } from "../src/guard/transactions/statement.js";
+import { controlOf, controlsTransaction, firstValue, type Statement } from "../src/guard/transactions/statement.js";
 import { raiseOnly, runBlock, type Transaction } from "../src/guard/transactions/transaction.js";
 import { MemoryCluster } from "../src/testing/index.js";
 import { invalid } from "./support.js";
@@ -26,7 +26,7 @@ async function open(schema = marksTableSql("sqlite")) {
       sent.push(statement),
       Promise.resolve(sqlite.exec(statement.text, statement.values)[0]?.values)
     ),
-    abort: (reason) => (aborts.push(reason), Promise.reject(new Error("the rollback has failed"))),
+    abort: ({ reason }) => (aborts.push(reason), Promise.reject(new Error("the rollback has failed"))),
   };
   const raise = (fences: Fences, options?: MarkOptions) => raiseOnly(transaction, parseMarks(fences, options));
   return { transaction, raise, sent, aborts };
@@ -134,6 +134,11 @@ test("the table's definition takes the dialect names of the command", () => {
 test("results are read in any shape of row", () => {
   for (const row of [{ mark: "é" }, ["é"], { "": { mark: Buffer.from("é") } }]) assert.equal(firstValue([row]), "é");
   assert.equal(firstValue([]), undefined);
+});
+
+test("a statement that begins or ends a transaction is known by its first words", () => {
+  const texts = ["Start Transaction READ ONLY", " commit;", "END", "ROLLBACK AND CHAIN", "abort", "ENDLESS"];
+  assert.deepEqual(texts.map(controlOf), ["begin", "commit", "commit", "rollback", "rollback", undefined]);
 });
 
 test("savepoints do not count as the end of a transaction", () => {

@@ -71,7 +71,7 @@ function suite<Handle>(
       await assert.rejects(stack.fenced(db, [fence(1n, "outer")], propagating), stale);
       await assert.rejects(stack.fenced(db, [fence(1n, "outer")], swallowing), stale);
       await assert.rejects(stack.begin(db, propagating), masked ? /savepoint/i : stale);
-      await stack.begin(db, swallowing).catch(ignore);
+      await assert.rejects(stack.begin(db, swallowing));
       assert.equal(await balance(), 0);
       await stack.fenced(db, [fence(6n)], save);
       assert.equal(await balance(), 7);
@@ -148,21 +148,9 @@ function suite<Handle>(
       };
       // Knex rejects before the function has ended.
       let refusal: Promise<unknown> | undefined;
-      await stack.begin(db, (tx) => (refusal = swallowing(tx)).then(ignore)).catch(ignore);
+      await assert.rejects(stack.begin(db, (tx) => (refusal = swallowing(tx)).then(ignore)));
       assert.deepEqual([await refusal, await balance()], ["MissingTableError", 0]);
     });
-
-    // With the drivers, the application sends the commit.
-    if (name !== "pg" && name !== "mysql2") {
-      test(`${name} (${dialect}): a transaction rejects if it ends with a swallowed refusal`, async (t) => {
-        const { stack, db, save, admit, balance } = await open(t);
-        await admit(6n);
-        const swallowing = async (tx: Handle) =>
-          void (await save(tx), await stack.raise(tx, [fence(5n)]).catch(ignore));
-        await assert.rejects(stack.begin(db, swallowing));
-        assert.equal(await balance(), 0);
-      });
-    }
 
     test(`${name} (${dialect}): a task that outlives its block writes nothing`, async (t) => {
       const { stack, db, save, balance } = await open(t);

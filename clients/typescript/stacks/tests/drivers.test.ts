@@ -10,7 +10,7 @@ import { createPool as createCallbackPool } from "mysql2";
 import { createConnection, createPool, type ConnectionOptions } from "mysql2/promise";
 import { Client, Pool } from "pg";
 
-import { ADD, database, fence, stale, until, wrongUse } from "./support.js";
+import { ADD, database, fence, stale, undone, until, wrongUse } from "./support.js";
 
 async function pgClient(t: TestContext) {
   const observer = await database(t, "postgres");
@@ -150,7 +150,7 @@ test("mysql2: a concurrent task writes nothing while a refusal ends the transact
     for (let writes = 0; writes < 20; writes++) await client.query(ADD);
   };
   await Promise.all([assert.rejects(onMysql.raiseMark(client, fence(5n)), stale), assert.rejects(write, /READ ONLY/)]);
-  await client.commit();
+  await assert.rejects(client.commit(), undone);
   assert.equal(await balance(), 0);
 });
 
@@ -161,7 +161,7 @@ test("pg: nothing commits after a swallowed lock timeout", async (t) => {
   await client.query(`BEGIN; SET LOCAL lock_timeout = 50; ${ADD}; SAVEPOINT before`);
   await assert.rejects(onPg.raiseMark(client, fence(2n)), { code: "55P03" });
   await assert.rejects(client.query("ROLLBACK TO before"));
-  await client.query("COMMIT");
+  await assert.rejects(client.query("COMMIT"), undone);
   await holder.rollback();
   assert.equal(await balance(), 0);
 });

@@ -122,7 +122,9 @@ for (const [name, dialects, create] of stacks) {
         assert.equal(await count(withNew), expected);
         const joined = (size: number) => () =>
           stack.begin(stack.database, (tx) => stack.raise(tx, group(1n, size)).then(nothing));
-        assert.equal(await count(joined(1000)), await count(joined(1)));
+        // With mysql2, alone or in Drizzle, the guard first asks whether a transaction is open.
+        const forState = dialect === "mysql" && ["mysql2", "Drizzle"].includes(name) ? 1 : 0;
+        for (const size of [1, 1000]) assert.equal(await count(joined(size)), forMarks + forState + 2);
       });
     }
 

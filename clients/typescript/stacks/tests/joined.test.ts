@@ -1,4 +1,5 @@
-// What the savepoint of a joined block must not undo. comparison.test.ts shows what it does undo.
+// What the savepoint of a joined block must not undo, and what happens without one. comparison.test.ts shows what it
+// does undo.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -22,7 +23,7 @@ const stacks: Record<string, (url: string) => Stack<unknown>> = {
 
 for (const [name, create] of Object.entries(stacks)) {
   for (const dialect of DIALECTS) {
-    test(`${name} (${dialect}): a failed block keeps all marks, and the writes of a concurrent one`, async (t) => {
+    test(`${name} (${dialect}): a failed block keeps all marks`, async (t) => {
       const { url, admit, balance } = await database(t, dialect);
       const stack = create(url);
       t.after(() => stack.close());
@@ -32,15 +33,30 @@ for (const [name, create] of Object.entries(stacks)) {
             stack.fenced(tx, [fence(5n)], () => work().then(() => Promise.reject(failure))),
             failure,
           );
-        let start = () => {};
-        const concurrent = new Promise<void>((resolve) => (start = resolve)).then(() =>
-          stack.fenced(tx, [fence(5n, "b")], async () => void (await stack.save(tx, 7n))),
-        );
-        await failing(() => (start(), concurrent));
+        await stack.fenced(tx, [fence(5n, "b")], async () => void (await stack.save(tx, 7n)));
         await failing(() => stack.raise(tx, [fence(5n, "c")]).then(() => stack.save(tx, 99n)));
       });
       assert.equal(await balance(), 7);
       for (const resource of ["a", "b", "c"]) await assert.rejects(admit(4n, resource), stale);
+    });
+
+    test(`${name} (${dialect}): a block that fails while another overlaps it fails the transaction`, async (t) => {
+      const { url, balance } = await database(t, dialect);
+      const stack = create(url);
+      t.after(() => stack.close());
+      const swallowing = async (tx: unknown) => {
+        const written = Promise.withResolvers<void>();
+        const concurrent = written.promise.then(() => stack.fenced(tx, [fence(5n, "b")], () => Promise.resolve()));
+        const failing = stack.fenced(tx, [fence(5n)], async () => {
+          await stack.save(tx, 7n);
+          written.resolve();
+          await concurrent;
+          throw failure;
+        });
+        await failing.catch(() => {});
+      };
+      await assert.rejects(stack.begin(stack.database, swallowing));
+      assert.equal(await balance(), 0);
     });
   }
 
@@ -85,7 +101,7 @@ test("better-sqlite3: a failed block undoes its writes, and keeps all marks", as
   for (const resource of ["a", "b"]) await assert.rejects(admit(4n, resource), stale);
 });
 
-test("Prisma: a block joins with a warning if the server cannot prepare a savepoint", async (t) => {
+test("Prisma: without a savepoint, a block joins with a warning, and its error fails the transaction", async (t) => {
   const warned = warnings(t);
   const { url, balance } = await database(t, "mysql");
   // MariaDB can prepare a savepoint. For this other statement, it has MySQL's error.
@@ -96,4 +112,10 @@ test("Prisma: a block joins with a warning if the server cannot prepare a savepo
   await prisma.$transaction((tx) => onPrisma.fenced(tx, fence(1n), () => tx.$executeRawUnsafe(ADD)));
   assert.equal(await balance(), 1);
   assert.match(warned.join(), /useTextProtocol/);
+  const swallowing = prisma.$transaction(async (tx) => {
+    const failing = onPrisma.fenced(tx, fence(1n), () => tx.$executeRawUnsafe(ADD).then(() => Promise.reject(failure)));
+    await assert.rejects(failing, failure);
+  });
+  await assert.rejects(swallowing, { code: "P2028" });
+  assert.equal(await balance(), 1);
 });

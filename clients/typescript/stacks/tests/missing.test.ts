@@ -99,6 +99,17 @@ warnsOnce("the state of a result", "postgres", ({ url }, t) => {
   });
 });
 
+warnsOnce("the connection of Postgres.js", "postgres", ({ url }, t) => {
+  const stack = drizzleStack(url, "postgres.js");
+  t.after(() => stack.close());
+  return stack.database.transaction((tx) => {
+    const { client } = Reflect.get(tx, "session") as { client: { unsafe: (text: string, values: unknown) => unknown } };
+    const { unsafe } = client;
+    client.unsafe = (text, values) => unsafe(text, values);
+    return onDrizzle.raiseMark(tx, fence(1n));
+  });
+});
+
 warnsOnce("parentTransaction", "postgres", ({ knex }) =>
   knex.transaction((trx) =>
     trx.transaction((inner) => (delete inner.parentTransaction, onKnex.raiseMark(inner, fence(1n)))),

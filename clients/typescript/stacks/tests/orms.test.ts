@@ -143,6 +143,15 @@ test("Knex: a failed commit is reported, and the options reach the transaction",
 });
 
 for (const dialect of DIALECTS) {
+  test(`Knex (${dialect}): the statement that refuses a token fails in the database`, async (t) => {
+    const { knex, admit } = await database(t, dialect);
+    await admit(6n);
+    const errors: Error[] = [];
+    knex.on("query-error", (error: Error) => errors.push(error));
+    await assert.rejects(admit(5n), { ...stale, presented: 5n, required: 6n, resource: "a" });
+    assert.match(errors.join(), dialect === "mysql" ? /out of range/ : /fencepost refuses: 6/);
+  });
+
   test(`Knex (${dialect}): a token or a name in a refusal is not taken for an error of the database`, async (t) => {
     const { knex, admit } = await database(t, dialect);
     // With a trigger, the refusal is an error, in which Knex quotes the statement's parameters.
@@ -150,7 +159,7 @@ for (const dialect of DIALECTS) {
       await knex.raw(`CREATE TRIGGER refusing BEFORE INSERT ON fencing_marks WHEN NEW.token < 40001
         BEGIN SELECT json_extract('{}', 'fencepost: stale fencing token: presented ' || NEW.token); END`);
     }
-    for (const resource of ["1213", "42P01", "no such table: fencing_marks"]) {
+    for (const resource of ["1213", "42P01", "no such table: fencing_marks", "fencepost refuses: 9 61 61 f"]) {
       await admit(40001n, resource);
       for (const token of [1020n, 1146n, 1213n, 1305n, 1690n]) await assert.rejects(admit(token, resource), stale);
     }

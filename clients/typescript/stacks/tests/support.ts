@@ -25,6 +25,7 @@ const SERVERS = {
 export const fence = (token: bigint, resource = "a") => ({ token, resource, issuer: "prod" });
 export const stale = { name: "StaleTokenError" };
 export const wrongUse = (message: RegExp) => ({ name: "TransactionError", message });
+export const undone = wrongUse(/nothing was committed/);
 export const ADD = "UPDATE accounts SET balance = balance + 1 WHERE id = 1";
 
 export type Database = Awaited<ReturnType<typeof emptyDatabase>>;

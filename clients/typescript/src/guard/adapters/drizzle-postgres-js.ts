@@ -8,13 +8,16 @@ import { inlined, type Statement } from "../transactions/statement.js";
 import type { Handle } from "./drizzle-handle.js";
 
 /** Postgres.js makes one for each transaction and each savepoint. Drizzle uses only these functions. */
-interface Scope {
+export interface Scope {
   unsafe: (...args: unknown[]) => unknown;
   savepoint: (work: (scope: Scope) => unknown) => Promise<unknown>;
 }
 
 const guarded = sharedByCopies("drizzle-postgres-js.guarded", new WeakSet<Scope>());
 const parents = sharedByCopies("drizzle-postgres-js.parents", new WeakMap<Scope, Scope>());
+
+export const lostConnection = () =>
+  new TransactionError("the transaction has ended or lost its connection; begin a new one");
 
 export function scopeOf(tx: Handle): Scope | undefined {
   const client = tx.session?.client;
@@ -33,13 +36,16 @@ export function outermost(scope: Scope | undefined): Scope | undefined {
   return scope && (outermost(parents.get(scope)) ?? scope);
 }
 
+/** Whether the guard has seen this scope or one around it. */
+export const isKnown = (scope: Scope): boolean => guarded.has(scope);
+
 /** Refuses the queries of a scope and its savepoints once the transaction has `ended`. */
 export function closeWhen(scope: Scope | undefined, ended: () => boolean): void {
   if (!scope) return;
   guarded.add(scope);
   const { unsafe, savepoint } = scope;
   const check = () => {
-    if (ended()) throw new TransactionError("the transaction has ended or lost its connection; begin a new one");
+    if (ended()) throw lostConnection();
   };
   scope.unsafe = (...args) => (check(), unsafe(...args));
   scope.savepoint = (work) =>
@@ -57,7 +63,7 @@ export function closeWhen(scope: Scope | undefined, ended: () => boolean): void 
 
 /** The guard cannot see the end of the application's transaction, but a response names the server's current process. */
 export function closeAtReconnect(scope: Scope | undefined, response: unknown): void {
-  if (!scope || guarded.has(scope)) return;
+  if (!scope || isKnown(scope)) return;
   const { state } = response as { state?: { pid?: number } };
   const pid = state?.pid;
   if (pid === undefined) warnMissing("the state of a result of Postgres.js", "see a reconnect");

@@ -11,9 +11,11 @@ import { command, controlsTransaction, mysqlResult } from "../transactions/state
 import { abortInSql, afterBlock, endedInBlock, notCommitted, noTransaction } from "../transactions/transaction.js";
 import { raiseOnly, runBlock, tracked, withCalls, type Transaction } from "../transactions/transaction.js";
 import { withoutCache } from "./drizzle-cache.js";
-import { commitGate, type CommitGate } from "./drizzle-commit.js";
+import { gateSession } from "./drizzle-commit.js";
 import { dialectOf, savepointsOf, send, type Handle, type Session } from "./drizzle-handle.js";
-import { closeAtReconnect, closeWhen, inOneStep, outermost, pendingIf, scopeOf } from "./drizzle-postgres-js.js";
+import { gateScope } from "./drizzle-postgres-js-commit.js";
+import { closeAtReconnect, closeWhen, inOneStep, isKnown } from "./drizzle-postgres-js.js";
+import { outermost, pendingIf, scopeOf } from "./drizzle-postgres-js.js";
 import { fencedSync, raiseMarkSync } from "./drizzle-sync.js";
 
 /** A database or a transaction of Drizzle. */
@@ -177,17 +179,17 @@ async function watch<T>(
   return watching(connection, withWatcher, shared);
 }
 
-/** Runs `use` in the application's transaction, whose end waits for it where there is a gate. */
+/** Runs `use` in the application's transaction, whose commit waits for it if the driver is known. */
 async function join<T>(tx: Handle, use: (transaction: Transaction) => Promise<T>): Promise<T> {
   const transaction = transactionOf(tx);
-  const call = tracked(transaction, () => requireOpen(tx).then(() => use(transaction)));
-  const calls = gateOf(tx)?.calls.add(call);
-  return call.finally(() => calls?.delete(call));
+  const scope = scopeOf(tx);
+  if (tx.rollback && tx.session && hasKnownDriver(tx)) gateSession(tx.session, transaction.identity);
+  if (scope && !isKnown(scope)) gateScope(scope, transaction.identity);
+  return tracked(transaction, () => requireOpen(tx).then(() => use(transaction)));
 }
 
-function gateOf(tx: Handle): CommitGate | undefined {
-  const connection = tx?.rollback ? connectionOf(tx) : undefined;
-  return connection && tx.session && commitGate(tx.session, connection.driver);
+function hasKnownDriver(tx: Handle): boolean {
+  return Boolean(tx.session?.prepareQuery && (connectionOf(tx) || scopeOf(tx) || tx.session.tx?.rollback));
 }
 
 /** A handle outlives its transaction, and its statements then commit by themselves. */
@@ -197,7 +199,7 @@ async function requireOpen(tx: Handle): Promise<void> {
 
 function transactionOf(tx: Handle): Transaction {
   const [dialect, savepoints, connection] = [dialectOf(tx), savepointsOf(tx), connectionOf(tx)];
-  if (tx.rollback && !(tx.session?.prepareQuery && (connection || scopeOf(tx) || tx.session.tx?.rollback))) {
+  if (tx.rollback && !hasKnownDriver(tx)) {
     warnMissing("a session of Drizzle with a known driver", "refuse queries after the transaction has ended");
   }
   const transaction: Transaction = {
@@ -205,17 +207,17 @@ function transactionOf(tx: Handle): Transaction {
     identity: connection?.identity ?? outermost(scopeOf(tx)) ?? tx.session ?? tx,
     emitter: connection?.emitter,
     nested: savepoints.length > 0,
+    asksForWrites: scopeOf(tx) !== undefined,
     async run(statement) {
       const response = await send(tx, scopeOf(tx) ? inOneStep(statement) : statement);
       closeAtReconnect(scopeOf(tx), response);
       if (dialect === "mysql") return mysqlResult(statement, response);
       return Array.isArray(response) ? (response as unknown[]) : (response as { rows?: unknown } | undefined)?.rows;
     },
-    abort(reason) {
-      const gate = gateOf(tx);
-      if (gate) gate.refusal ??= reason;
-      if (connection) return connection.abort(reason);
-      return tx.session?.tx?.rollback ? abortLibsql(tx.session, reason) : abortInSql(transaction, savepoints);
+    abort(refusal) {
+      if (connection) return connection.abort(refusal);
+      if (tx.session?.tx?.rollback) return abortLibsql(tx.session, refusal.reason);
+      return abortInSql(transaction, savepoints, refusal.undoesWrites);
     },
   };
   return transaction;

@@ -8,15 +8,21 @@ import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { AnyFences, Block, BlockOptions, MarkOptions } from "../transactions/arguments.js";
 import { hasRolledBack } from "../transactions/database-errors.js";
 import { surviveDisconnect } from "../transactions/disconnect.js";
+import { inOrder } from "../transactions/gate.js";
 import { joinBlock } from "../transactions/joined-block.js";
 import { warnMissing } from "../transactions/missing.js";
 import { drained, enqueue } from "../transactions/mysql-queue.js";
 import { controlsTransaction, mysqlIsIdle, mysqlResult, type Dialect } from "../transactions/statement.js";
 import { endedInBlock, fail, notCommitted, noTransaction, raiseOnly, runBlock } from "../transactions/transaction.js";
-import type { Transaction } from "../transactions/transaction.js";
+import { writesUndone, type Transaction } from "../transactions/transaction.js";
+
+interface Route {
+  isQueued: boolean;
+}
 
 const DIALECTS: Record<string, Dialect> = { postgresql: "postgres", mysql: "mysql", sqlite3: "sqlite" };
-const queued = sharedByCopies("knex.queued", new WeakSet<Knex.Client>());
+const routes = sharedByCopies("knex.routes", new WeakMap<Knex.Client, Route>());
+const gated = sharedByCopies("knex.gated", new WeakSet<Knex.Transaction>());
 
 /**
  * Raises the marks, and runs a function in the same transaction. It joins a transaction that you pass. Otherwise it
@@ -32,7 +38,7 @@ export async function fenced<T>(
   if (knex.isTransaction) {
     const trx = knex as Knex.Transaction;
     return joinBlock(
-      transactionOf(trx),
+      joined(trx),
       marks,
       () => work(trx),
       (run) => watching(trx, run),
@@ -62,7 +68,34 @@ export async function fenced<T>(
 /** Raises the marks for the rest of a transaction, which must not be a nested one. */
 export async function raiseMark(trx: Knex.Transaction, fences: AnyFences, options?: MarkOptions): Promise<void> {
   const marks = parseMarks(fences, options);
-  await raiseOnly(transactionOf(trx), marks);
+  await raiseOnly(joined(trx), marks);
+}
+
+/** Returns an open transaction, whose statements and commit pass its gate from now on. */
+function joined(trx: Knex.Transaction): Transaction {
+  const transaction = transactionOf(trx);
+  const outermost = transaction.identity as Knex.Transaction;
+  for (const level of [trx, outermost]) routeOf(level, transaction);
+  if (!gated.has(outermost)) gateCommit(outermost);
+  return transaction;
+}
+
+/** Knex's `commit` never rejects, and a program that calls it seldom looks at `executionPromise`. */
+function gateCommit(trx: Knex.Transaction): void {
+  gated.add(trx);
+  const commit = trx.commit.bind(trx) as (value: unknown) => PromiseLike<unknown>;
+  const gatedCommit = (value: unknown) => {
+    const committed = Promise.resolve(
+      inOrder(trx, "commit", (refusal) => {
+        if (refusal?.undoesWrites) throw writesUndone(refusal.reason);
+        return commit(value);
+      }),
+    );
+    // A program may ignore this promise, and take the error from that of the transaction.
+    committed.catch(() => {});
+    return committed;
+  };
+  Object.assign(trx, { commit: gatedCommit });
 }
 
 function transactionOf(trx: Knex.Transaction): Transaction {
@@ -79,6 +112,7 @@ function transactionOf(trx: Knex.Transaction): Transaction {
     dialect,
     identity: outermost,
     nested: levels.length > 1,
+    asksForWrites: true,
     async run(statement) {
       // The event has the driver's response, which the application's `postProcessResponse` may replace.
       let response: unknown;
@@ -90,7 +124,7 @@ function transactionOf(trx: Knex.Transaction): Transaction {
       return dialect === "postgres" ? (response as { rows: unknown }).rows : response;
     },
     // This ends all levels at once. The outermost rejects with the reason, and Knex refuses further queries.
-    async abort(reason) {
+    async abort({ reason }) {
       if (outermost.isCompleted()) return;
       const rollback = outermost.rollback(reason);
       // A nested level rejects with the error of its own rollback, which would mask the reason.
@@ -118,7 +152,7 @@ async function watching<T>(trx: Knex.Transaction, work: (trx: Knex.Transaction) 
     if (mysql && hasRolledBack(error)) void fail(transaction, endedInBlock(error));
   };
   trx.on("query-response", onResponse).on("query-error", onError);
-  if (mysql) queueStatements(trx.client as Knex.Client, transaction);
+  if (mysql) routeOf(trx, transaction).isQueued = true;
   try {
     const result = await work(trx);
     await drained(transaction);
@@ -129,19 +163,27 @@ async function watching<T>(trx: Knex.Transaction, work: (trx: Knex.Transaction) 
   }
 }
 
-/** Each level of a transaction has a client of its own, so this change ends with it. */
-function queueStatements(client: Knex.Client, transaction: Transaction): void {
-  if (queued.has(client)) return;
-  queued.add(client);
-  const query = client.query.bind(client) as (connection: unknown, query: unknown) => Promise<{ response?: unknown }>;
-  client.query = async (connection, statement) => {
-    // Only Knex's own commit and rollback are strings. It would refuse them if they were delayed.
-    if (typeof statement === "string") return query(connection, statement);
-    let sent: { response?: unknown } | undefined;
-    const probe = async () => (await query(connection, "DO 0")).response;
-    await enqueue(transaction, async () => (sent = await query(connection, statement)).response, probe);
-    return sent;
-  };
+/**
+ * Sends the statements of one level of a transaction through its gate, and then through MySQL's queue once that is
+ * turned on. Each level has a client of its own, so this change ends with it.
+ */
+function routeOf(trx: Knex.Transaction, transaction: Transaction): Route {
+  return routes.getOrInsertComputed(trx.client as Knex.Client, (client) => {
+    const route = { isQueued: false };
+    const query = client.query.bind(client) as (connection: unknown, query: unknown) => Promise<{ response?: unknown }>;
+    const queue = async (connection: unknown, statement: unknown) => {
+      let sent: { response?: unknown } | undefined;
+      const probe = async () => (await query(connection, "DO 0")).response;
+      await enqueue(transaction, async () => (sent = await query(connection, statement)).response, probe);
+      return sent;
+    };
+    client.query = async (connection, statement) => {
+      // Only Knex's own commit and rollback are strings. It would refuse them if they were delayed.
+      if (typeof statement === "string") return query(connection, statement);
+      return inOrder(transaction.identity, undefined, () => (route.isQueued ? queue : query)(connection, statement));
+    };
+    return route;
+  });
 }
 
 function dialectOf(knex: Knex): Dialect {

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { sharedByCopies } from "../../copies.js";
 import { TransactionError } from "../errors.js";
+import { inOrder } from "../transactions/gate.js";
 import { warnMissing } from "../transactions/missing.js";
 import { fail, type Transaction } from "../transactions/transaction.js";
 
@@ -53,7 +54,7 @@ export function isRebatched({ transaction }: Request): boolean {
   return transaction?.kind === "batch" && transaction !== calls.getStore()?.request.transaction;
 }
 
-/** From now on, refuses a write of `tx` that would run outside its transaction. */
+/** From now on, sends the requests of `tx` through its gate, and refuses a write that would leave the transaction. */
 export function watchRequests(tx: Internals, transaction: Transaction): Watch | undefined {
   const [client, scope] = [tx._originalClient, tx[SCOPE]];
   if (!client?._request || !client._executeRequest || !scope?.scopeState || !scope.txId) {
@@ -73,7 +74,8 @@ function beforeExtensions(next: Method): Method {
     const watch = watches.get(this[SCOPE]?.scopeState ?? this);
     if (!watch) return next.call(this, request);
     const call = { watch, request, done: false };
-    return calls.run(call, async () => next.call(this, request)).finally(() => (call.done = true));
+    const send = async () => await inOrder(watch.transaction.identity, undefined, () => next.call(this, request));
+    return calls.run(call, send).finally(() => (call.done = true));
   };
 }
 

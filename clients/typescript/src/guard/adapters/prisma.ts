@@ -10,6 +10,7 @@ import { drained, enqueue } from "../transactions/mysql-queue.js";
 import { controlsTransaction, numbered, type Dialect } from "../transactions/statement.js";
 import { abortInSql, endedInBlock, fail, notCommitted, noTransaction } from "../transactions/transaction.js";
 import { raiseOnly, runBlock, type Transaction } from "../transactions/transaction.js";
+import { gateCommit, type Engine } from "./prisma-commit.js";
 import { isRebatched, leftTransaction, SCOPE, watchRequests, type Internals, type Request } from "./prisma-requests.js";
 
 /** A `PrismaClient`, with or without extensions, or the client of an interactive transaction. */
@@ -36,7 +37,7 @@ interface Client extends PrismaHandle, Internals {
   // These are private. Without the provider, the client is refused. Without the others, the guard warns and aborts in SQL,
   // and SQLite is refused: SQL alone cannot stop its commit and leave Prisma's connection usable.
   _activeProvider?: string;
-  _engine?: { transaction(action: "rollback", headers: object, transaction: { id: string }): Promise<unknown> };
+  _engine?: Engine;
   /** Releases without nested transactions have this instead. */
   [ID]?: string;
 }
@@ -56,7 +57,7 @@ export async function fenced<Prisma extends PrismaHandle, T>(
   const { marks, settings, work } = parseBlock(fences, block, "transaction");
   const client = prisma as PrismaHandle as Client;
   const dialect = dialectOf(client);
-  if (!client.$extends) return joinBlock(transactionOf(client), marks, () => work(client as never));
+  if (!client.$extends) return joinBlock(joined(client), marks, () => work(client as never));
 
   // Prisma does not notice if the database ends its transaction, so an extension watches the block's queries.
   let transaction: Transaction | undefined;
@@ -71,7 +72,6 @@ export async function fenced<Prisma extends PrismaHandle, T>(
     }
     const controls = controlsTransaction(Array.isArray(args) ? args[0] : (args as { sql?: unknown } | undefined)?.sql);
     try {
-      // An abort in SQL also passes here, and must not wait for the statement that has caused it.
       if (transaction && dialect === "mysql" && !controls) return await enqueue(transaction, () => query(args));
       const result = await query(args);
       if (transaction && controls) await fail(transaction, endedInBlock());
@@ -101,16 +101,26 @@ export async function fenced<Prisma extends PrismaHandle, T>(
 /** Raises the marks for the rest of an interactive transaction, which must not be a nested one. */
 export async function raiseMark(tx: PrismaHandle, fences: AnyFences, options?: MarkOptions): Promise<void> {
   const marks = parseMarks(fences, options);
-  await raiseOnly(transactionOf(tx as Client), marks);
+  await raiseOnly(joined(tx as Client), marks);
 }
+
+/** Returns an open transaction, whose commit passes its gate from now on. */
+function joined(tx: Client): Transaction {
+  const transaction = transactionOf(tx);
+  const id = idOf(tx);
+  if (id && tx._engine?.transaction) gateCommit(tx._engine, id, transaction.identity, () => depthOf(tx) <= 1);
+  return transaction;
+}
+
+const idOf = (tx: Client) => tx[SCOPE]?.txId ?? tx[ID];
+const depthOf = (tx: Client) => tx[SCOPE]?.scopeState?.stack?.length ?? 1;
 
 /** `watched` can be false if only the guard's extension sees the queries. */
 function transactionOf(tx: Client, watched = true): Transaction {
   const dialect = dialectOf(tx);
   const scope = tx[SCOPE];
-  const depth = () => scope?.scopeState?.stack?.length ?? 1;
-  if (tx.$extends || depth() === 0) throw noTransaction();
-  const id = scope?.txId ?? tx[ID];
+  if (tx.$extends || depthOf(tx) === 0) throw noTransaction();
+  const id = idOf(tx);
   if (dialect === "sqlite" && !(id && tx._engine?.transaction)) {
     throw new TransactionError("the guard cannot roll back this SQLite transaction; pass the unwrapped tx of Prisma 7");
   }
@@ -119,7 +129,7 @@ function transactionOf(tx: Client, watched = true): Transaction {
   const transaction: Transaction = {
     dialect,
     identity: scope?.scopeState ?? tx,
-    nested: depth() > 1,
+    nested: depthOf(tx) > 1,
     async run({ text, values, returns }) {
       const sql = dialect === "postgres" ? numbered(text) : text;
       const before = watch?.sent;
@@ -131,7 +141,7 @@ function transactionOf(tx: Client, watched = true): Transaction {
     // After the engine's rollback, Prisma refuses further queries and the commit. Each call ends one level.
     async abort() {
       const rollBack = async () => tx._engine!.transaction("rollback", {}, { id: id! });
-      for (let level = depth(); level > 1; level--) await rollBack().catch(() => {});
+      for (let level = depthOf(tx); level > 1; level--) await rollBack().catch(() => {});
       await rollBack().catch(() => abortInSql(transaction));
     },
   };

@@ -6,7 +6,7 @@ import { TransactionError } from "../errors.js";
 import { surviveDisconnect } from "./disconnect.js";
 import { warnMissing } from "./missing.js";
 import { drained, enqueue } from "./mysql-queue.js";
-import { controlsTransaction, inlined, mysqlIsIdle, mysqlResult, numbered } from "./statement.js";
+import { controlsTransaction, firstValue, inlined, mysqlIsIdle, mysqlResult, numbered, textOf } from "./statement.js";
 import { abortInSql, abortStatements, afterBlock, endedInBlock, fail, type Transaction } from "./transaction.js";
 
 export interface PgClient {
@@ -27,9 +27,12 @@ export interface Connection extends Transaction {
   driver: object;
   /** `implicit`: autocommit is off, and a statement has begun a transaction. `manual`: the next one would. */
   state(): Promise<"idle" | "open" | "failed" | "implicit" | "manual">;
+  /** False in the transaction that `abort` leaves behind. */
+  isWritable(): Promise<boolean>;
 }
 
 const MYSQL_AUTOCOMMIT = 2;
+const MYSQL_READ_ONLY = 0x2000;
 const PG_STATES = { I: "idle", T: "open", E: "failed" } as const;
 const PG_ERRORS = { "25P01": "idle", "25P02": "failed" } as const;
 const WATCHED_METHODS = [
@@ -57,7 +60,13 @@ export function pgConnection(handle: PgClient, savepoints: string[] = []): Conne
     emitter: client,
     nested: savepoints.length > 0,
     run: async ({ text, values }) => (await client.query(numbered(text), values)).rows,
-    abort: () => abortInSql(connection, savepoints),
+    asksForWrites: true,
+    abort: (refusal) => abortInSql(connection, savepoints, refusal.undoesWrites),
+    isWritable: () =>
+      client.query("SHOW transaction_read_only").then(
+        ({ rows }) => firstValue(rows) === "off",
+        () => false,
+      ),
     async state() {
       // pg reports an error before it knows the status that follows it.
       const status = client.readyForQuery ? client.getTransactionStatus?.() : undefined;
@@ -78,6 +87,7 @@ export function pgConnection(handle: PgClient, savepoints: string[] = []): Conne
 
 export function mysqlConnection(handle: MysqlConnection, savepoints: string[] = []): Connection {
   const client = (watched.get(handle) ?? handle) as MysqlConnection;
+  const status = async () => (await client.query("DO 0")) as [{ serverStatus: number }];
   const connection: Connection = {
     dialect: "mysql",
     driver: client,
@@ -88,8 +98,9 @@ export function mysqlConnection(handle: MysqlConnection, savepoints: string[] = 
     run: async (statement) => mysqlResult(statement, await client.query(inlined(statement, mysqlLiteral))),
     // These are queued together, because a statement of another task would commit between them.
     abort: () => Promise.all(abortStatements("mysql", savepoints).map((text) => client.query(text))),
+    isWritable: async () => !((await status())[0].serverStatus & MYSQL_READ_ONLY),
     async state() {
-      const response = (await client.query("DO 0")) as [{ serverStatus: number }];
+      const response = await status();
       if (response[0].serverStatus & MYSQL_AUTOCOMMIT) return mysqlIsIdle(response) ? "idle" : "open";
       return mysqlIsIdle(response) ? "manual" : "implicit";
     },
@@ -138,8 +149,7 @@ export async function watching<T>(connection: Connection, work: (watcher: never)
     const open = watched.has(watcher);
     if (shared && (!open || method === "release")) return forward();
     if (!open) throw afterBlock();
-    const query = args[0] as { text?: unknown; sql?: unknown } | undefined;
-    const text = query?.text ?? query?.sql ?? query;
+    const text = textOf(args[0]);
     if (shared && text === "rollback") {
       ended ??= endedInBlock();
       return Promise.all([aborted, drained(connection)]).then(forward);

@@ -27,8 +27,10 @@ function original(error: unknown): { code: string; message: string } {
 /** Knex puts the statement before SQLite's message, with each name in quotes. So no quote may follow these words. */
 const SQLITE_NO_TABLE = /no such table: [^']*$/;
 const SQLITE_NO_SAVEPOINT = /no such savepoint: [^']*$/;
-/** The triggers report a stale token as an invalid JSON path, which SQLite quotes at the end of its message. */
-const SQLITE_REFUSAL = /fencepost: (stale fencing token|issuer change refused)[^']*'?$/;
+/** The upsert and the triggers refuse with an invalid JSON path, which SQLite quotes at the end of its message. */
+const SQLITE_REFUSAL = /fencepost(: stale fencing token|: issuer change refused| refuses: \d)[^']*'?$/;
+/** The last match counts, because Knex may put the names before the server's message, which may be translated. */
+const POSTGRES_REFUSAL = /.*fencepost refuses: (\d+) ([0-9a-f]*) ([0-9a-f]+)(?: ([tf]))?/s;
 
 export function isMissingTable(dialect: Dialect, error: unknown): boolean {
   const { code, message } = original(error);
@@ -64,9 +66,19 @@ export const hasFailed = (error: unknown): boolean => original(error).code === "
 /** Whether MySQL cannot run the statement as a prepared one. */
 export const isUnpreparable = (error: unknown): boolean => original(error).code === "1295";
 
-/** Whether a trigger of `fencepost guard sql` has refused the token. */
-export function isTriggerRefusal(error: unknown): boolean {
+/** Whether the upsert or a trigger of `fencepost guard sql` has refused the token in SQLite. */
+export function isSqliteRefusal(error: unknown): boolean {
   return SQLITE_REFUSAL.test(original(error).message);
+}
+
+/** Returns the stored mark that has failed the upsert in PostgreSQL, and whether the transaction had written, if asked. */
+export function postgresRefusal(error: unknown) {
+  const { code, message } = original(error);
+  const [, token, issuer = "", resource = "", wrote] = (code === "22P02" && POSTGRES_REFUSAL.exec(message)) || [];
+  if (!token) return undefined;
+  const decoded = (hex: string) => Buffer.from(hex, "hex").toString();
+  const stored = { token: BigInt(token), issuer: decoded(issuer), resource: decoded(resource) };
+  return { stored, wrote: wrote === undefined ? undefined : wrote === "t" };
 }
 
 export function isMissingSavepoint(error: unknown): boolean {

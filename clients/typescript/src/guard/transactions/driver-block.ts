@@ -3,6 +3,7 @@
 import { TransactionError } from "../errors.js";
 import type { Marks } from "./arguments.js";
 import { exclusively, watching, type Connection } from "./connection.js";
+import { gateDriver } from "./driver-gate.js";
 import { command } from "./statement.js";
 import { callsEnded, noTransaction, raiseOnly, runBlock, tracked, withCalls, type BlockState } from "./transaction.js";
 
@@ -59,6 +60,7 @@ export function raiseOn(handle: object, connection: Connection, marks: Marks): P
 
 /** Tracks the call before it asks for the connection's state, which can take a round trip. */
 function callOn<T>(connection: Connection, handle: object, use: () => Promise<T>): Promise<T> {
+  gateDriver(connection);
   return tracked(connection, () => exclusively(connection, handle, use));
 }
 

@@ -1,5 +1,6 @@
 // A block that joins the transaction of an ORM. As in a nested transaction, an error undoes only the block's writes.
 // Without a savepoint, a caught error would commit half of the block, or make PostgreSQL drop all writes at the commit.
+// So if the block has no usable savepoint, its error fails the whole transaction.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
@@ -9,7 +10,8 @@ import type { Marks } from "./arguments.js";
 import { hasFailed, isUnpreparable } from "./database-errors.js";
 import { warnMissing } from "./missing.js";
 import { command } from "./statement.js";
-import { fail, raiseOrAbort, runBlock, tracked, type BlockState, type Transaction } from "./transaction.js";
+import { fail, notCommitted, raiseOrAbort, runBlock, tracked } from "./transaction.js";
+import type { BlockState, Transaction } from "./transaction.js";
 
 interface Savepoint {
   name: string;
@@ -57,7 +59,7 @@ async function undoOnError<T>(
     void (await transaction.run(command(savepoint.usable ? `${verb} ${savepoint.name}` : "SELECT 1")));
   await send("SAVEPOINT").catch((error) => {
     if (!isUnpreparable(error)) throw error;
-    warnMissing("the setting useTextProtocol of Prisma's adapter", "undo a failed block that has joined a transaction");
+    warnMissing("the setting useTextProtocol of Prisma's adapter", "undo a failed block without its whole transaction");
     savepoint.usable = false;
   });
   const earlier = block.raised.length;
@@ -66,11 +68,18 @@ async function undoOnError<T>(
     if (!block.failure) await send("RELEASE SAVEPOINT").catch(explainFailure);
     return result;
   } catch (error) {
+    const isUndone = savepoint.usable;
+    // Knex would take a rollback with `undefined` for a success.
+    const reason = error instanceof Error ? error : notCommitted(error);
     try {
       await send("ROLLBACK TO SAVEPOINT");
     } catch (cause) {
       // Otherwise the transaction has ended, and its connection may belong to another one.
-      if (hasFailed(cause)) await fail(transaction, error as Error);
+      if (hasFailed(cause)) await fail(transaction, reason);
+      throw error;
+    }
+    if (!isUndone) {
+      await fail(transaction, reason);
       throw error;
     }
     // Marks that were raised inside the block protect the rest of the transaction.

@@ -3,6 +3,7 @@
 
 import { sharedByCopies } from "../../copies.js";
 import { hasRolledBack } from "./database-errors.js";
+import { phaseOf } from "./gate.js";
 import { mysqlIsIdle } from "./statement.js";
 import { endedInBlock, fail, type Transaction } from "./transaction.js";
 
@@ -15,6 +16,8 @@ const queues = sharedByCopies("mysql-queue.queues", new WeakMap<object, Promise<
  * statement that does nothing, because an error has no status.
  */
 export async function enqueue<T>(transaction: Transaction, send: () => T, probe?: () => Promise<unknown>) {
+  // The queued statements may be waiting for those of the guard.
+  if (phaseOf(transaction.identity) === "guard") return await send();
   const result = drained(transaction).then(async () => {
     try {
       const response = await send();

@@ -59,8 +59,22 @@ export function mysqlIsIdle(response: unknown): boolean {
   return typeof status === "number" && (status & 1) === 0;
 }
 
-/** Whether a statement begins or ends a transaction. In MySQL, to begin one commits the previous one. */
-export function controlsTransaction(text: unknown): boolean {
-  const control = /^\s*(begin(?!\s+not\b)|start\s+transaction|commit|end|abort|rollback(?!(\s+\w+)?\s+to\b))\b/i;
-  return typeof text === "string" && control.test(text);
+/** Returns the text of a query of pg or mysql2, which is a string or an object. */
+export function textOf(query: unknown): unknown {
+  const { text, sql } = (query ?? {}) as { text?: unknown; sql?: unknown };
+  return text ?? sql ?? query;
 }
+
+export type Control = "begin" | "commit" | "rollback";
+
+const CONTROL = /^\s*(?:(begin(?!\s+not\b)|start\s+transaction)|(commit|end)|abort|rollback(?!(?:\s+\w+)?\s+to\b))\b/i;
+
+/** Returns how a statement begins or ends a transaction, if it does. */
+export function controlOf(text: unknown): Control | undefined {
+  const match = typeof text === "string" && CONTROL.exec(text);
+  if (!match) return undefined;
+  return match[1] ? "begin" : match[2] ? "commit" : "rollback";
+}
+
+/** Whether a statement begins or ends a transaction. In MySQL, to begin one commits the previous one. */
+export const controlsTransaction = (text: unknown): boolean => controlOf(text) !== undefined;

@@ -5,8 +5,10 @@ import { TransactionError } from "../errors.js";
 import type { Marks } from "./arguments.js";
 import { isDisconnected, isMissingSavepoint } from "./database-errors.js";
 import { disconnectOf } from "./disconnect.js";
-import { raiseAll } from "./marks.js";
-import { command, type Dialect, type Statement } from "./statement.js";
+import { asGuard, forgetRefusal, inTurn, marksRaised, phaseOf, recordRefusal, refusalOf } from "./gate.js";
+import type { Refusal } from "./gate.js";
+import { raiseAll, writesQuery } from "./marks.js";
+import { command, firstValue, type Dialect, type Statement } from "./statement.js";
 
 /** An adapter's view of an open transaction. */
 export interface Transaction {
@@ -17,12 +19,16 @@ export interface Transaction {
   emitter?: object | undefined;
   /** Whether the handle is known to be inside a savepoint. */
   nested: boolean;
+  /** Whether the owner's commit may succeed after a refusal, if PostgreSQL says that nothing was written. */
+  asksForWrites?: boolean;
   run(statement: Statement): PromiseLike<unknown>;
   /** Rolls back the whole transaction, and keeps later statements from committing. Its owner still ends it. */
-  abort(reason: Error): Promise<unknown>;
+  abort(refusal: Refusal): Promise<unknown>;
 }
 
 export interface BlockState {
+  /** Whether the guard has begun the transaction. */
+  isOwned?: boolean;
   /** Why the transaction must not commit. */
   failure?: Error;
   aborted?: Promise<unknown>;
@@ -56,11 +62,22 @@ export const notCommitted = (cause?: unknown) =>
     cause === undefined ? {} : { cause },
   );
 
+export const writesUndone = (cause: Error) =>
+  new TransactionError(
+    "nothing was committed, because the guard has rolled the transaction back; after its error, roll back instead",
+    { cause },
+  );
+
 /**
- * Returns the result of `call`, and lets an enclosing block wait for it. The application may not await the call, and
+ * Returns the result of `call`, and lets an enclosing block and the gate wait for it. The application may not await the call, and
  * its refusal or its writes would then come after the end of the transaction.
  */
-export async function tracked<T>(transaction: Transaction, call: () => Promise<T>): Promise<T> {
+export function tracked<T>(transaction: Transaction, call: () => Promise<T>): Promise<T> {
+  // Another block may begin while the call waits for its turn.
+  return trackedByBlock(transaction, () => inTurn(transaction.identity, () => trackedByBlock(transaction, call)));
+}
+
+async function trackedByBlock<T>(transaction: Transaction, call: () => Promise<T>): Promise<T> {
   const block = blocks.get(transaction.identity);
   if (!block) return call();
   const running = call();
@@ -104,10 +121,12 @@ export async function runBlock<T>(
   work: (block: BlockState, outermost: boolean) => T,
 ): Promise<Awaited<T>> {
   const outer = blocks.get(transaction.identity);
-  const block = outer ?? { raised: [] };
+  const block = outer ?? { raised: [], isOwned: role === "owner" };
   blocks.set(transaction.identity, block);
+  if (role === "owner") forgetRefusal(transaction.identity);
   try {
     await (role === "owner" ? raise : raiseOrAbort)(transaction, marks);
+    marksRaised(transaction.identity);
     const result = await work(block, !outer);
     // A guest does not wait: the other calls may be those of another task, which waits for this block.
     if (role === "owner" && !outer) await callsEnded(block);
@@ -132,28 +151,37 @@ function forget(transaction: Transaction, block: BlockState, role: "owner" | "gu
 }
 
 /** Aborts the transaction once, and makes its open blocks reject. It never rejects, so that `reason` is not masked. */
-export async function fail(transaction: Transaction, reason: Error): Promise<void> {
-  const block = blocks.get(transaction.identity) ?? { raised: [] };
-  if (!block.failure) {
-    block.failure = reason;
-    block.aborted = transaction.abort(reason).catch(() => {});
-    await block.aborted;
-  }
+export async function fail(transaction: Transaction, reason: Error, undoesWrites = true): Promise<void> {
+  const { identity } = transaction;
+  const block = blocks.get(identity) ?? { raised: [] };
+  // After the owner's rollback, the connection may belong to another transaction.
+  if (block.failure || phaseOf(identity) === "outlived") return;
+  block.failure = reason;
+  const refusal = { reason, undoesWrites };
+  if (!block.isOwned) recordRefusal(identity, refusal);
+  block.aborted = asGuard(identity, () => transaction.abort(refusal)).catch(() => {});
+  await block.aborted;
 }
 
 /**
  * Aborts with SQL alone. The rollback frees the marks. Another transaction takes the place of the old one, and commits
  * nothing when the owner ends it. It gets the owner's `savepoints` again, whose absence would mask the refusal.
  */
-export async function abortInSql(transaction: Transaction, savepoints: string[] = []): Promise<void> {
-  for (const text of abortStatements(transaction.dialect, savepoints)) await transaction.run(command(text));
+export async function abortInSql(
+  transaction: Transaction,
+  savepoints: string[] = [],
+  undoesWrites = true,
+): Promise<void> {
+  for (const text of abortStatements(transaction.dialect, savepoints, undoesWrites))
+    await transaction.run(command(text));
 }
 
 /**
- * SQLite has no transaction that refuses writes, but it refuses the commit of a broken foreign key. In PostgreSQL, the
- * last statement fails on purpose.
+ * SQLite has no transaction that refuses writes, but it refuses the commit of a broken foreign key. PostgreSQL runs the
+ * query of a held cursor at the commit, which then fails. If no writes are lost, a statement fails on purpose instead,
+ * which turns the commit into a rollback without an error.
  */
-export function abortStatements(dialect: Dialect, savepoints: string[]): string[] {
+export function abortStatements(dialect: Dialect, savepoints: string[], undoesWrites = true): string[] {
   const restore = savepoints.map((name) => `SAVEPOINT ${name}`);
   if (dialect === "sqlite") {
     const table =
@@ -168,23 +196,39 @@ export function abortStatements(dialect: Dialect, savepoints: string[]): string[
   }
   if (dialect === "mysql") return ["ROLLBACK", "START TRANSACTION READ ONLY", ...restore];
   const failing = "DO 'BEGIN RAISE EXCEPTION ''fencepost: this transaction must not commit''; END'";
-  return ["ROLLBACK AND CHAIN", "SET TRANSACTION READ ONLY", ...restore, failing];
+  // `random` keeps the planner from evaluating the cast at once.
+  const cursor = `DECLARE fencepost_refused CURSOR WITH HOLD FOR SELECT
+    CAST('fencepost: a refusal has undone the writes of this transaction' || left(CAST(random() AS TEXT), 0) AS BIGINT)`;
+  const rest = undoesWrites ? [cursor, ...restore] : [...restore, failing];
+  return ["ROLLBACK AND CHAIN", "SET TRANSACTION READ ONLY", ...rest];
 }
 
 export async function raiseOrAbort(transaction: Transaction, marks: Marks): Promise<void> {
-  const earlier = blocks.get(transaction.identity)?.failure;
-  if (earlier) throw earlier;
+  const block = blocks.get(transaction.identity);
+  if (block?.failure) throw block.failure;
+  // The question costs planning time in each transaction.
+  const asks = transaction.asksForWrites && transaction.dialect === "postgres" && !block?.isOwned;
+  let wrote: boolean | undefined;
   try {
-    await raise(transaction, marks);
+    await raise(transaction, marks, asks ? (reported) => (wrote = reported) : undefined);
     blocks.get(transaction.identity)?.raised.push(marks);
   } catch (error) {
-    await fail(transaction, error as Error);
+    if (asks) wrote ??= refusalOf(transaction.identity)?.undoesWrites ?? (await mayHaveWritten(transaction, marks));
+    await fail(transaction, error as Error, wrote);
     throw error;
   }
 }
 
-async function raise(transaction: Transaction, marks: Marks): Promise<void> {
-  const steps = raiseAll(transaction.dialect, marks);
+/** Asks PostgreSQL, which answers only if no statement has failed. */
+function mayHaveWritten(transaction: Transaction, { table }: Marks): PromiseLike<boolean> {
+  return transaction.run(writesQuery(table)).then(
+    (rows) => firstValue(rows) !== "false",
+    () => true,
+  );
+}
+
+async function raise(transaction: Transaction, marks: Marks, onWrites?: (wrote?: boolean) => void): Promise<void> {
+  const steps = raiseAll(transaction.dialect, marks, onWrites);
   const run = async (statement: Statement) => await transaction.run(statement);
   for (let step = steps.next(); !step.done;) {
     step = await run(step.value).then(
