@@ -49,7 +49,7 @@ func FencedGORM[GormDB gormDB[GormDB]](ctx context.Context, db GormDB, fence Fen
 		return err
 	}
 	var blockErr error
-	err = reserve(pool, func() error {
+	err = reserve(ctx, pool, m.dialect, func() error {
 		return db.Transaction(func(tx GormDB) error {
 			blockErr = m.own(ctx, sqlTransaction{gormPool(tx)}, func() error { return runGORM(ctx, tx, work) })
 			return blockErr

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
-	"sync"
 )
 
 // Fenced runs work in a transaction that first raises the marks of the fence. If a newer holder has
@@ -16,7 +15,7 @@ import (
 // tx is protected: a statement on db uses another connection.
 //
 // With a [*sql.DB] or a [*sql.Conn], Fenced begins the transaction and commits it. It rolls back if
-// work fails or panics, or if ctx ends.
+// work fails or panics, or if ctx ends. A connection that is in a transaction gets [ErrTransaction].
 //
 // With a [*sql.Tx], Fenced is [RaiseMark] followed by work, and the caller ends the transaction.
 // Use this to choose an isolation level. db may also embed one of these types, as those of sqlx do.
@@ -42,7 +41,7 @@ func Fenced(ctx context.Context, db DB, fence Fence, work func(tx *sql.Tx) error
 	} else if err != nil {
 		return err
 	}
-	return reserve(db, func() error {
+	return reserve(ctx, db, m.dialect, func() error {
 		tx, err := pool.BeginTx(ctx, nil)
 		if err != nil {
 			return err
@@ -97,20 +96,6 @@ func joinSQL(ctx context.Context, tx *sql.Tx, m marks, err error) error {
 	return explainEnd(ctx, err)
 }
 
-// reserved has each *sql.Conn that is in a block. database/sql would begin a second transaction on
-// it, which commits the first with some drivers.
-var reserved sync.Map
-
-func reserve(db DB, block func() error) error {
-	if conn, ok := unwrap(db, "Conn").(*sql.Conn); ok {
-		if _, taken := reserved.LoadOrStore(conn, nil); taken {
-			return errConnInUse
-		}
-		defer reserved.Delete(conn)
-	}
-	return block()
-}
-
 // sqlStatements is a *sql.Tx, or the ConnPool of GORM.
 type sqlStatements interface {
 	DB
@@ -150,17 +135,22 @@ func dialectOf(db any) Dialect {
 
 // driverPackage returns "" if db does not show its driver.
 func driverPackage(db any) string {
+	pool, ok := poolOf(db).(interface{ Driver() driver.Driver })
+	if !ok || isNil(pool) || pool.Driver() == nil {
+		return ""
+	}
+	return typeOf(pool.Driver()).PkgPath()
+}
+
+// poolOf returns the *sql.DB of a transaction or a connection, and otherwise db itself.
+func poolOf(db any) any {
 	db = unwrap(unwrap(db, "Tx"), "Conn")
 	switch db.(type) {
 	case *sql.Tx, *sql.Conn:
 		// Only a private field leads to their pool. If a release of Go removes it, callers need WithDialect.
 		if pool := reflect.ValueOf(db).Elem().FieldByName("db"); pool.IsValid() && pool.Type() == reflect.TypeFor[*sql.DB]() {
-			db = (*sql.DB)(pool.UnsafePointer())
+			return (*sql.DB)(pool.UnsafePointer())
 		}
 	}
-	pool, ok := db.(interface{ Driver() driver.Driver })
-	if !ok || isNil(pool) || pool.Driver() == nil {
-		return ""
-	}
-	return typeOf(pool.Driver()).PkgPath()
+	return db
 }

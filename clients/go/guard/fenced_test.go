@@ -141,6 +141,11 @@ func TestLowOrUnknownRowCountAdmitsNothing(t *testing.T) {
 	}
 }
 
+// refusedBy returns the error with which PostgreSQL fails the upsert at this mark.
+func refusedBy(mark Sequencer) error {
+	return fmt.Errorf(`invalid input syntax for type bigint: "fencepost refuses: %d %x %x"`, mark.Token, mark.Resource, mark.Issuer)
+}
+
 func TestRefusalNamesItsReasonDespiteAFailingRollback(t *testing.T) {
 	type rows = [][]driver.Value
 	for _, c := range []struct {
@@ -149,9 +154,9 @@ func TestRefusalNamesItsReasonDespiteAFailingRollback(t *testing.T) {
 		insert  error
 		want    string
 	}{
-		{PostgreSQL, rows{{"prod", 6}}, nil, "presented 5, required at least 6"},
-		{PostgreSQL, rows{{"test", 6}}, nil, `foreign fencing token: its issuer is "prod", not "test"`},
-		{PostgreSQL, rows{{"prod", 5}}, nil, "trigger or policy"},
+		{PostgreSQL, nil, refusedBy(Sequencer{"prod", "r", 6}), "presented 5, required at least 6"},
+		{PostgreSQL, nil, refusedBy(Sequencer{"test", "r", 6}), `foreign fencing token: its issuer is "prod", not "test"`},
+		{PostgreSQL, nil, refusedBy(Sequencer{"prod", "other", 6}), "fencing_marks: invalid input syntax"},
 		{PostgreSQL, nil, nil, "trigger or policy"},
 		{MySQL, nil, errors.New("Error 1020 (HY000): changed"), ErrOldSnapshot.Error()},
 		{MySQL, nil, errors.New("Error 1146 (42S02): no table"), "--dialect mysql --guard-table fencing_marks --no-triggers"},
@@ -241,8 +246,8 @@ func TestErrorForTheMarkOfATestSaysHowToRecover(t *testing.T) {
 
 func TestOnlyTheRefusalOfAGroupNamesItsResource(t *testing.T) {
 	const stale = "stale fencing token: presented 5, required at least 6"
-	db := recorder{rows: [][]driver.Value{{"prod", 6}, {"prod", 5}, {"prod", 6}}}
-	if err, ok := db.fenced(t, validToken, inPostgres).(*StaleError); !ok || err.Error() != stale {
+	db := recorder{failures: map[string]error{"INSERT": refusedBy(Sequencer{"prod", "s", 6})}}
+	if err, ok := db.fenced(t, Sequencer{"prod", "s", 5}, inPostgres).(*StaleError); !ok || err.Error() != stale {
 		t.Errorf("got %v", err)
 	}
 	var group *GroupError
@@ -280,7 +285,7 @@ func TestNameInAMessageIsNoErrorCode(t *testing.T) {
 	} {
 		for dialect, prefix := range map[Dialect]string{PostgreSQL: "pq", MySQL: "Error 1644 (45000)"} {
 			refusal := fmt.Errorf("%s: a trigger refuses the resource %s", prefix, name)
-			for _, statement := range []string{"INSERT", "SELECT"} {
+			for _, statement := range map[Dialect][]string{PostgreSQL: {"INSERT"}, MySQL: {"INSERT", "SELECT"}}[dialect] {
 				db := recorder{failures: map[string]error{statement: refusal}}
 				if err := db.fenced(t, validToken, WithDialect(dialect)); errors.Unwrap(err) != refusal {
 					t.Errorf("got %v, want only %v", err, refusal)
@@ -295,17 +300,17 @@ func TestNameInAMessageIsNoErrorCode(t *testing.T) {
 	}
 }
 
-func TestRefusalOfALargeGroupTakesTwoReadsInPostgreSQL(t *testing.T) {
+func TestRefusalOfALargeGroupTakesNoReadInPostgreSQL(t *testing.T) {
 	var fence Sequencers
 	for i := range 257 {
 		fence = append(fence, Sequencer{"prod", fmt.Sprintf("%03d", i), 5})
 	}
-	db := recorder{count: 256, rows: [][]driver.Value{{int64(200)}, {"prod", int64(6)}}}
+	db := recorder{failures: map[string]error{"INSERT": refusedBy(Sequencer{"prod", "200", 6})}}
 	var refusal *GroupError
 	if err := db.fenced(t, fence, inPostgres); !errors.As(err, &refusal) || refusal.Resource != "200" {
 		t.Fatalf("got %v, want a refusal of 200", err)
 	}
-	if !slices.Equal(db.log[3:], []string{"SELECT 200", "ROLLBACK"}) {
-		t.Errorf("the last statements are %q", db.log[3:])
+	if !slices.Equal(db.log[2:], []string{"ROLLBACK"}) {
+		t.Errorf("the last statements are %q", db.log[2:])
 	}
 }

@@ -96,27 +96,29 @@ func join(batch []Sequencer, separator string, format func(Sequencer) string) st
 	return strings.Join(parts, separator)
 }
 
-var errUnchanged = errors.New("the token is not stale, but no row changed; look for a trigger or policy that suppresses the write")
+var errUnchanged = errors.New("no row changed; look for a trigger or policy that suppresses the write")
 
-// findRefusal returns the error for the first token that is foreign or stale, or nil if there is none.
-func (m marks) findRefusal(ctx context.Context, tx transaction, batch []Sequencer) error {
-	placeholder := "?"
-	if m.dialect == PostgreSQL {
-		placeholder = "$1"
+// findRefusal reads a mark in MySQL or SQLite, and judges the token.
+func (m marks) findRefusal(ctx context.Context, tx transaction, s Sequencer) error {
+	var issuer string
+	var token int64
+	read := m.sql("SELECT issuer, token FROM %s WHERE resource = ?" + syntaxes[m.dialect].lock)
+	switch err := tx.row(ctx, read, s.Resource).Scan(&issuer, &token); {
+	case errors.Is(err, sql.ErrNoRows):
+		return nil
+	case err != nil:
+		return m.translate(err)
 	}
-	read := m.sql("SELECT issuer, token FROM %s WHERE resource = " + placeholder + syntaxes[m.dialect].lock)
-	for _, s := range batch {
-		var issuer string
-		var token int64
-		switch err := tx.row(ctx, read, s.Resource).Scan(&issuer, &token); {
-		case errors.Is(err, sql.ErrNoRows):
-		case err != nil:
-			return m.translate(err)
-		case issuer != s.Issuer:
-			return m.refusal(s, &ForeignTokenError{Presented: s.Issuer, Expected: issuer})
-		case token > s.Token:
-			return m.refusal(s, &StaleError{Presented: s.Token, Required: token})
-		}
+	return m.judge(s, issuer, token)
+}
+
+// judge returns the error for a token that is foreign or stale at this mark, and otherwise nil.
+func (m marks) judge(s Sequencer, issuer string, token int64) error {
+	switch {
+	case issuer != s.Issuer:
+		return m.refusal(s, &ForeignTokenError{Presented: s.Issuer, Expected: issuer})
+	case token > s.Token:
+		return m.refusal(s, &StaleError{Presented: s.Token, Required: token})
 	}
 	return nil
 }
@@ -130,18 +132,17 @@ func (m marks) refusal(s Sequencer, reason error) error {
 }
 
 // The guard imports no driver, and only the drivers for PostgreSQL have a common method for the code of an error.
-var (
-	refusedByTrigger = regexp.MustCompile(`fencepost: (stale fencing token|issuer change refused)`)
-	mysqlError       = regexp.MustCompile(`\bError (\d+)\b|BIGINT UNSIGNED value is out of range`)
-)
+var mysqlError = regexp.MustCompile(`\bError (\d+)\b|BIGINT UNSIGNED value is out of range`)
 
 const (
-	mysqlOldSnapshot = "1020"
-	mysqlNoDatabase  = "1049"
-	mysqlNoTable     = "1146"
-	mysqlNoIndex     = "1176"
-	mysqlNoSavepoint = "1305"
-	mysqlOverflow    = "1690" // See updateMarks.
+	mysqlOldSnapshot   = "1020"
+	mysqlNoDatabase    = "1049"
+	mysqlNoTable       = "1146"
+	mysqlNoIndex       = "1176"
+	mysqlNoPrivilege   = "1227"
+	mysqlNoSavepoint   = "1305"
+	mysqlInTransaction = "1568"
+	mysqlOverflow      = "1690" // See updateMarks.
 )
 
 // hasMySQLCode reads only the first code in the text of err, because the message after it may quote

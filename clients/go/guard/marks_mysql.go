@@ -74,7 +74,7 @@ func (m marks) raiseLocked(ctx context.Context, tx transaction, batch []Sequence
 	case !hasMySQLCode(err, mysqlOverflow, mysqlNoIndex):
 		return m.translate(err)
 	case len(batch) == 1:
-		return cmp.Or(m.findRefusal(ctx, tx, batch), m.refusal(batch[0], ErrOldSnapshot))
+		return cmp.Or(m.findRefusal(ctx, tx, batch[0]), m.refusal(batch[0], ErrOldSnapshot))
 	}
 	// Halving finds the first refusal. Single marks also work without a primary key, and in any collation.
 	half := len(batch) / 2

@@ -3,30 +3,37 @@ package guard
 import (
 	"cmp"
 	"context"
-	"database/sql"
-	"errors"
+	"encoding/hex"
 	"fmt"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
 
-// The statements for PostgreSQL and SQLite. They count the admitted marks.
+// The statements for PostgreSQL and SQLite. They fail at the first refused mark, by an invalid number or JSON path
+// whose text has the stored mark. Names are hexadecimal, so that no driver or translation changes them.
 const (
 	upsertInto = "INSERT INTO %s AS mark (resource, issuer, token) "
-	upsertEnd  = " ON CONFLICT (resource) DO UPDATE SET token = excluded.token" +
-		" WHERE mark.issuer = excluded.issuer AND mark.token <= excluded.token"
+	ifAdmitted = " ON CONFLICT (resource) DO UPDATE SET token = CASE" +
+		" WHEN mark.issuer = excluded.issuer AND mark.token <= excluded.token THEN excluded.token"
+	orFailInPostgreSQL = " ELSE CAST(concat_ws(' ', 'fencepost refuses:', mark.token," +
+		" encode(convert_to(excluded.resource, 'UTF8'), 'hex'), encode(convert_to(mark.issuer, 'UTF8'), 'hex')) AS bigint) END"
+	orFailInSQLite = " ELSE json_extract('{}', 'fencepost refuses: ' || mark.token || ' ' || hex(excluded.resource) || ' ' || hex(mark.issuer)) END"
 
-	upsertInSQLite = upsertInto + "VALUES (?, ?, ?)" + upsertEnd
-	upsertOne      = upsertInto + "VALUES ($1, $2, $3)" + upsertEnd
+	upsertInSQLite = upsertInto + "VALUES (?, ?, ?)" + ifAdmitted + orFailInSQLite
+	upsertOne      = upsertInto + "VALUES ($1, $2, $3)" + ifAdmitted + orFailInPostgreSQL
 	// Each parameter has one line for each mark; names have no control characters. Unlike an array, a text
 	// suits every driver, and groups of all sizes share one prepared statement.
-	fromPresented = " FROM unnest(string_to_array($1, chr(10)), string_to_array($2, chr(10)), string_to_array($3, chr(10)))" +
-		" WITH ORDINALITY AS presented (resource, issuer, token, position)"
-	upsertMany = upsertInto + "SELECT resource, issuer, CAST(token AS bigint)" + fromPresented + " ORDER BY position" + upsertEnd
+	upsertMany = upsertInto + "SELECT resource, issuer, CAST(token AS bigint)" +
+		" FROM unnest(string_to_array($1, chr(10)), string_to_array($2, chr(10)), string_to_array($3, chr(10)))" +
+		" WITH ORDINALITY AS presented (resource, issuer, token, position) ORDER BY position" + ifAdmitted + orFailInPostgreSQL
+)
 
-	// firstRefused returns an index of the batch.
-	firstRefused = "SELECT presented.position - 1" + fromPresented + " JOIN %s AS mark ON mark.resource = presented.resource" +
-		" WHERE mark.issuer <> presented.issuer OR mark.token > CAST(presented.token AS bigint) ORDER BY 1 LIMIT 1"
+var (
+	refusedInPostgreSQL = regexp.MustCompile(`fencepost refuses: (\d+) ([0-9a-f]+) ([0-9a-f]*)`)
+	// A trigger of a protected table can refuse the token before the statement does.
+	refusedInSQLite = regexp.MustCompile(`fencepost refuses: |fencepost: (stale fencing token|issuer change refused)`)
 )
 
 // upsert raises the marks of a batch with one statement.
@@ -42,23 +49,35 @@ func (m marks) upsert(ctx context.Context, tx transaction, batch []Sequencer) er
 		query, args = withLiterals(query, args), nil
 	}
 	count, err := tx.exec(ctx, query, args...)
-	if err == nil && count == int64(len(batch)) {
+	switch {
+	case err == nil && count == int64(len(batch)):
 		return nil
+	case err == nil:
+		return m.translate(errUnchanged)
+	case m.dialect == PostgreSQL:
+		return cmp.Or(m.refusalIn(err, batch), m.translate(err))
+	case refusedInSQLite.MatchString(err.Error()):
+		return cmp.Or(m.findRefusal(ctx, tx, batch[0]), m.translate(err))
 	}
-	if err != nil && !(m.dialect == SQLite && refusedByTrigger.MatchString(err.Error())) {
-		return m.translate(err)
-	}
-	// Reading each mark would take up to 257 round trips for an exclusive holder, while all marks are locked.
-	first := 0
-	if len(batch) > 2 {
-		if err := tx.row(ctx, m.sql(firstRefused), presented(batch)...).Scan(&first); err != nil && !errors.Is(err, sql.ErrNoRows) {
-			return m.translate(err)
-		}
-	}
-	return cmp.Or(m.findRefusal(ctx, tx, batch[first:]), m.translate(cmp.Or(err, errUnchanged)))
+	return m.translate(err)
 }
 
-// presented returns the parameters of fromPresented.
+// refusalIn returns the refusal that an error of PostgreSQL describes, or nil. After an error, PostgreSQL answers no query.
+func (m marks) refusalIn(err error, batch []Sequencer) error {
+	match := refusedInPostgreSQL.FindStringSubmatch(err.Error())
+	if match == nil {
+		return nil
+	}
+	index := slices.IndexFunc(batch, func(s Sequencer) bool { return hex.EncodeToString([]byte(s.Resource)) == match[2] })
+	token, tokenErr := strconv.ParseInt(match[1], 10, 64)
+	issuer, issuerErr := hex.DecodeString(match[3])
+	if index < 0 || tokenErr != nil || issuerErr != nil {
+		return nil
+	}
+	return m.judge(batch[index], string(issuer), token)
+}
+
+// presented returns the parameters of upsertMany.
 func presented(batch []Sequencer) []any {
 	return []any{
 		join(batch, "\n", func(s Sequencer) string { return s.Resource }),

@@ -38,3 +38,11 @@ func unwrap(value any, name string) any {
 	}
 	return value
 }
+
+// resultOf calls a method that has no parameters and one result. For any other, or a missing one, it returns nil.
+func resultOf(method reflect.Value) any {
+	if !method.IsValid() || method.Type().NumIn() != 0 || method.Type().NumOut() != 1 {
+		return nil
+	}
+	return method.Call(nil)[0].Interface()
+}

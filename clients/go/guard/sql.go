@@ -62,7 +62,8 @@ type Table struct {
 	// TokenColumn is a signed 64-bit integer; NULL admits any token. The default is "fencing_token".
 	TokenColumn string
 	// UnmappedColumn declares that no ORM maps the token column, and so none writes an old token back.
-	// Otherwise the table must have the triggers, which [Table.Update] checks in PostgreSQL and SQLite.
+	// Otherwise the table must have the triggers, which [Table.Update] checks. In MySQL, it checks
+	// once for each pool, and only if the account can see triggers.
 	UnmappedColumn bool
 }
 
@@ -84,8 +85,9 @@ func (t Table) Update(ctx context.Context, db DB, token int64, key, values Colum
 	// MySQL refused the subquery (see namedTwice). If the reads then find that all checks pass and the row
 	// admits the token, a second UPDATE runs without them.
 	var mark int64
+	needsTriggers := t.needsTriggers(db)
 	for _, withChecks := range []bool{true, false} {
-		update := t.updateStatement(token, key, values, withChecks)
+		update := t.updateStatement(token, key, values, withChecks, needsTriggers)
 		result, err := db.ExecContext(ctx, update.text, update.args...)
 		if err != nil && withChecks && t.Dialect == MySQL && hasMySQLCode(err, namedTwice...) {
 			result = driver.RowsAffected(0)
@@ -103,7 +105,7 @@ func (t Table) Update(ctx context.Context, db DB, token int64, key, values Colum
 			return fmt.Errorf("guard: the driver reports no usable row count for %s, so the update may have been applied; roll back: %w",
 				t.Name, cmp.Or(countErr, fmt.Errorf("%d rows", count)))
 		}
-		if withChecks && t.needsTriggers() {
+		if withChecks && needsTriggers {
 			if err := t.checkTriggers(ctx, db, key); err != nil {
 				return err
 			}
@@ -223,7 +225,7 @@ func (t Table) checkColumns(field string, columns Columns) error {
 	return nil
 }
 
-func (t Table) updateStatement(token int64, key, values Columns, withChecks bool) statement {
+func (t Table) updateStatement(token int64, key, values Columns, withChecks, needsTriggers bool) statement {
 	s := statement{table: t, syntax: syntaxes[t.Dialect]}
 	mark := s.quoted(t.TokenColumn)
 	assignments := append(s.equalities(values), mark+" = "+s.bindToken(token))
@@ -235,7 +237,7 @@ func (t Table) updateStatement(token int64, key, values Columns, withChecks bool
 		// The count reads the mark: at SERIALIZABLE, PostgreSQL's index-only scans lock whole pages.
 		s.text += fmt.Sprintf(" AND (SELECT n FROM (SELECT COUNT(%s IS NULL) AS n %s) AS matches) = 1 AND %s <= %s",
 			mark, s.rows(key), s.bindToken(token), s.expand(s.limit, mark))
-		if t.needsTriggers() {
+		if needsTriggers {
 			s.text += " AND " + s.hasTriggers()
 		}
 	}

@@ -28,14 +28,22 @@ const (
 		" CROSS JOIN pragma_table_info({table}, COALESCE({schema}, s)) LIMIT 1"
 )
 
-// needsTriggers is false for MySQL, which hides triggers from most accounts.
-func (t Table) needsTriggers() bool { return !t.UnmappedColumn && t.Dialect != MySQL }
+func (t Table) needsTriggers(db DB) bool {
+	if t.UnmappedColumn || t.Dialect != MySQL {
+		return !t.UnmappedColumn
+	}
+	_, hasPassed := passedInMySQL.Load(t.in(db))
+	return !hasPassed
+}
 
 // hasTriggers is the condition for the UPDATE. It is false for a view in PostgreSQL, and in SQLite for an attached
-// table whose name has no schema. checkTriggers also finds the triggers of those.
+// table whose name has no schema. In MySQL, it is always false. checkTriggers also finds the triggers of those.
 func (s *statement) hasTriggers() string {
-	if s.table.Dialect == PostgreSQL {
+	switch s.table.Dialect {
+	case PostgreSQL:
 		return fmt.Sprintf(postgresTrigger, "= "+s.relation())
+	case MySQL:
+		return "FALSE"
 	}
 	return s.hasSQLiteTriggers("main")
 }
@@ -68,6 +76,9 @@ func (t Table) checkTriggers(ctx context.Context, db DB, key Columns) error {
 
 func (t Table) findTriggers(ctx context.Context, db DB) (found bool, err error) {
 	s := statement{table: t, syntax: syntaxes[t.Dialect]}
+	if t.Dialect == MySQL {
+		return s.findMySQLTriggers(ctx, db)
+	}
 	var condition string
 	if t.Dialect == PostgreSQL {
 		condition = fmt.Sprintf(postgresTrigger, fmt.Sprintf(postgresRelations, s.relation()))

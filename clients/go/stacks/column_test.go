@@ -58,10 +58,40 @@ func TestTokenColumnNeedsTriggersOrADeclaration(t *testing.T) {
 	}
 }
 
-func TestTokenColumnNeedsNoVisibleTriggersInMySQL(t *testing.T) {
+const mysqlTrigger = "CREATE TRIGGER fencepost_accounts_update BEFORE UPDATE ON accounts FOR EACH ROW SET NEW.id = NEW.id"
+
+func TestTokenColumnNeedsTriggersInMySQL(t *testing.T) {
 	f := withoutMarks(t, "mysql")
-	f.exec(addColumn)
-	f.expectGuarded("accounts")
+	qualified := f.url[strings.LastIndex(f.url, "/")+1:] + ".accounts"
+	f.exec(addColumn, "CREATE TRIGGER audit BEFORE UPDATE ON accounts FOR EACH ROW SET NEW.id = NEW.id")
+	for _, name := range []string{"accounts", "accounts", qualified} {
+		f.expectMissingTriggers(name)
+	}
+	f.expectNumber("SELECT balance + fencing_token FROM accounts", 0)
+	declared := guard.Table{Dialect: guard.MySQL, Name: "accounts", UnmappedColumn: true}
+	f.expect(declared.Update(f.ctx, f.db, 2, guard.Columns{"id": 1}, nil), "ok")
+
+	f.exec(mysqlTrigger, "CREATE VIEW near AS SELECT * FROM accounts")
+	f.expectGuarded("accounts", qualified, "near")
+	f.exec("RENAME TABLE accounts TO renamed") // The trigger keeps its name.
+	f.expectGuarded("renamed")
+
+	other := withoutMarks(t, "mysql")
+	other.exec(addColumn)
+	other.expectMissingTriggers("accounts")
+}
+
+func TestCheckOfTriggersTakesNoSnapshotInMySQL(t *testing.T) {
+	f := withoutMarks(t, "mysql")
+	f.exec(addColumn, mysqlTrigger, "INSERT INTO accounts VALUES (2, 0, 0)")
+	tx := must(f.db.BeginTx(f.ctx, nil))
+	defer tx.Rollback()
+	f.expect(guard.Table{Dialect: guard.MySQL, Name: "accounts"}.Update(f.ctx, tx, 5, guard.Columns{"id": 1}, nil), "ok")
+	f.exec("UPDATE accounts SET balance = 7 WHERE id = 2")
+	var balance int64
+	if err := tx.QueryRow("SELECT balance FROM accounts WHERE id = 2").Scan(&balance); err != nil || balance != 7 {
+		t.Errorf("got %d, %v, want the newest balance", balance, err)
+	}
 }
 
 func TestTriggersAreFoundBehindViewsAndInPartitions(t *testing.T) {

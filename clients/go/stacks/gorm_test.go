@@ -56,6 +56,21 @@ func TestRefusalInANestedGORMTransactionEndsTheOutermost(t *testing.T) {
 	}
 }
 
+func TestGORMConnectionInATransactionIsRefused(t *testing.T) {
+	eachDatabase(t, func(f fixture) {
+		f.expect(f.gorm(gorm.Config{}).Connection(func(conn *gorm.DB) error {
+			conn = conn.Session(&gorm.Session{})
+			tx := conn.Begin()
+			defer tx.Rollback()
+			f.expect(depositGORM(tx), "ok")
+			f.expect(guard.FencedGORM(f.ctx, conn, token(6), depositGORM), "usage")
+			f.expect(tx.Rollback().Error, "ok")
+			return guard.FencedGORM(f.ctx, conn, token(5), depositGORM)
+		}), "ok")
+		f.expectState(10, 5)
+	})
+}
+
 func TestBothFormsWorkInTheTransactionOfATest(t *testing.T) {
 	eachDatabase(t, func(f fixture) {
 		tx := f.gorm(gorm.Config{}).Begin()

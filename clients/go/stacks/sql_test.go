@@ -25,6 +25,45 @@ func TestConnectionHasOneBlockAtATime(t *testing.T) {
 	})
 }
 
+func TestConnectionInATransactionIsRefusedAndKeepsIt(t *testing.T) {
+	check := func(f fixture) {
+		conn := must(f.db.Conn(f.ctx))
+		defer conn.Close()
+		f.expect(guard.Fenced(f.ctx, conn, token(5), depositSQL), "ok")
+		for _, end := range []func(*sql.Tx) error{(*sql.Tx).Rollback, (*sql.Tx).Commit} {
+			tx := must(conn.BeginTx(f.ctx, nil))
+			defer tx.Rollback()
+			f.expect(guard.Fenced(f.ctx, conn, token(6), depositSQL), "usage")
+			f.expect(depositSQL(tx), "ok")
+			f.expect(guard.Fenced(f.ctx, conn, token(4), depositSQL), "usage")
+			f.expectState(10, 5)
+			f.expect(end(tx), "ok")
+		}
+		must(conn.ExecContext(f.ctx, "BEGIN"))
+		must(conn.ExecContext(f.ctx, deposit))
+		f.expect(guard.Fenced(f.ctx, conn, token(6), depositSQL), "usage")
+		must(conn.ExecContext(f.ctx, "ROLLBACK"))
+		f.expect(guard.Fenced(f.ctx, conn, token(6), depositSQL), "ok")
+		f.expectState(30, 6)
+	}
+	eachDatabase(t, check)
+	t.Run("pgx", func(t *testing.T) {
+		f := newFixture(t, "postgres")
+		f.db = must(sql.Open("pgx", f.url))
+		defer f.db.Close()
+		check(f)
+	})
+	t.Run("autocommit=0", func(t *testing.T) {
+		f := newFixture(t, "mysql")
+		conn := must(f.open(f.url + "?autocommit=0").Conn(f.ctx))
+		defer conn.Close()
+		f.expect(guard.Fenced(f.ctx, conn, token(5), depositSQL), "ok")
+		must(conn.ExecContext(f.ctx, deposit))
+		f.expect(guard.Fenced(f.ctx, conn, token(5), depositSQL), "usage")
+		f.expectState(10, 5)
+	})
+}
+
 // The types of sqlx have this form.
 func TestTypesThatEmbedThoseOfDatabaseSQLWork(t *testing.T) {
 	type Tx struct{ *sql.Tx }
