@@ -229,7 +229,6 @@ async def test_commit_cannot_overtake_the_refusal_of_another_task(db, autocommit
     assert db.entries() == []
 
 
-@only("postgresql", "mysql", "sqlite")
 def test_refusal_is_an_error_of_the_database(db):
     errors = []
 
@@ -251,4 +250,4 @@ def test_refusal_is_an_error_of_the_database(db):
         fenced(Connection(connection), fence(4)),
     ):
         pass
-    assert [statement.split()[0] for statement in errors] == ["INSERT"]
+    assert ["fencing_marks" in statement for statement in errors] == [True]

@@ -269,7 +269,7 @@ def test_group_notices_an_old_snapshot(db: Database, newer: str) -> None:
         refused = pytest.raises(OldSnapshotError, match=rf"\(resource {newer}\)$")
         with refused, dbapi.fenced(connection, group(3, 6)):
             pass
-        connection.commit()
+        connection.cursor().execute("COMMIT")
     assert set(db.marks()) == {5}
 
 

@@ -72,22 +72,32 @@ def _upsert(
 ) -> Steps[bool]:
     """Unlike an UPDATE, an INSERT locks exactly the listed rows, in their order."""
     admits = "issuer = by_issuer AND token <= with_token AND admissions = seen_admissions"
-    # A refusal overflows, which is an error in every SQL mode. The row count alone is no proof: a
-    # trigger or system versioning can change a refused row, which then counts like an admitted one.
+    count = yield from count_unless_refused(
+        executor,
+        f"INSERT INTO {table} (resource, issuer, token, admissions)"
+        f" SELECT for_resource, by_issuer, with_token, 0 FROM {_presented(batch, seen)}"
+        f" ON DUPLICATE KEY UPDATE {set_or_refuse(admits, 'with_token')}",
+    )
+    # An updated row counts twice, with or without CLIENT_FOUND_ROWS.
+    return count == 2 * len(batch)
+
+
+def set_or_refuse(admits: str, token: str) -> str:
+    """Returns MySQL's assignments. A refusal overflows, which is an error in every SQL mode.
+
+    The row count alone is no proof: a trigger or system versioning can change a refused row, which
+    then counts like an admitted one.
+    """
+    return f"token = IF({admits}, {token}, ~0 + LENGTH(resource)), admissions = admissions + 1"
+
+
+def count_unless_refused(executor: Executor, statement: str) -> Steps[int | None]:
     try:
-        count = yield from executor.count(
-            f"INSERT INTO {table} (resource, issuer, token, admissions)"
-            f" SELECT for_resource, by_issuer, with_token, 0 FROM {_presented(batch, seen)}"
-            f" ON DUPLICATE KEY UPDATE token = IF({admits}, with_token, ~0 + LENGTH(resource)),"
-            " admissions = admissions + 1",
-            (),
-        )
+        return (yield from executor.count(statement, ()))
     except Exception as error:
         if code_of(error) != MYSQL_OVERFLOW:
             raise
-        return False
-    # An updated row counts twice, with or without CLIENT_FOUND_ROWS.
-    return count == 2 * len(batch)
+        return None
 
 
 def _presented(batch: Sequence[Fence], seen: Sequence[int] = ()) -> str:

@@ -258,11 +258,21 @@ def _raise_in_mysql(executor: Executor, table: str, fences: list[Fence]) -> Step
 
 
 def _raise_locked(executor: Executor, table: str, fence: Fence) -> Steps[None]:
-    if (yield from groups.raise_locked_in_mysql(executor, table, [fence])):
+    row = f"WHERE resource = {groups.literal(fence.resource)}"
+    # This reads the transaction's snapshot, and the UPDATE compares it with the newest row.
+    [(admissions,)] = yield from executor.rows(
+        f"SELECT CAST(MAX(admissions) AS CHAR) AS admissions FROM {table} {row}", ()
+    )
+    admits = (
+        f"issuer = {groups.literal(fence.issuer)} AND token <= {fence.token:d}"
+        f" AND admissions = {'NULL' if admissions is None else int(admissions)}"
+    )
+    update = f"UPDATE {table} SET {groups.set_or_refuse(admits, f'{fence.token:d}')} {row}"
+    if (yield from groups.count_unless_refused(executor, update)) == 1:
         return
     [(stored, mark)] = yield from executor.rows(
         "SELECT HEX(MAX(issuer)) AS issuer, CAST(MAX(token) AS CHAR) AS token"
-        f" FROM {table} WHERE resource = {groups.literal(fence.resource)} FOR UPDATE",
+        f" FROM {table} {row} FOR UPDATE",
         (),
     )
     _judge(fence, stored and bytes.fromhex(stored).decode(errors="replace"), mark)
