@@ -7,7 +7,7 @@ import pytest
 import sqlalchemy
 from mapped import Account, Base, Entry
 from sqlalchemy import event, insert, select, text
-from sqlalchemy.exc import DBAPIError, IntegrityError, PendingRollbackError
+from sqlalchemy.exc import DBAPIError, IntegrityError, PendingRollbackError, SQLAlchemyError
 from sqlalchemy.ext.asyncio import async_scoped_session, async_sessionmaker
 from sqlalchemy.orm import (
     Session,
@@ -20,7 +20,7 @@ from sqlalchemy.orm import (
 )
 from support import fence, only
 
-from fencepost import InvalidArgumentError
+from fencepost import FencepostError, InvalidArgumentError
 from fencepost.guard import StaleTokenError, TransactionError, create_table_sql, dbapi
 from fencepost.guard.sqlalchemy import araise_mark, fenced, raise_mark
 from fencepost.testing import MemoryCluster
@@ -240,6 +240,69 @@ def test_refusal_unlocks_the_mark_and_survives_a_savepoint(db, handle):
     with fenced(handle, fence(6)):
         add(handle, 3)
     assert db.entries() == [3]
+
+
+def pay_three(handle, form, stale):
+    """Skips the account with the stale token, and all errors that follow from that."""
+    for account in 1, 2, 3:
+        tokens = fence(4 if account == stale else 5, f"accounts/{account}")
+        with suppress(FencepostError, SQLAlchemyError):
+            if form == "raise_mark":
+                raise_mark(handle, tokens)
+                add(handle, account)
+                continue
+            savepoint = handle.begin_nested() if form == "savepoint" else nullcontext()
+            with savepoint, fenced(handle, tokens):
+                add(handle, account)
+
+
+def send_begin(engine):
+    """sqlite3 sends no BEGIN before a savepoint, whose release then commits."""
+    if engine.name == "sqlite":
+        event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN"))
+
+
+@pytest.mark.parametrize("form", ["block", "savepoint", "raise_mark"])
+@pytest.mark.parametrize("stale", [1, 2, 3])
+def test_commit_fails_after_a_caught_refusal(db, engine, handle, form, stale):
+    send_begin(engine)
+    db.deposit(fence(5, f"accounts/{stale}"))
+    with pytest.raises(TransactionError, match="not committed"), handle.begin():
+        pay_three(handle, form, stale)
+    assert (db.entries(), db.marks()) == ([], [5])
+    handle.rollback()
+    with handle.begin():
+        pay_three(handle, form, None)
+    assert db.entries() == [1, 2, 3]
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("is_session", [False, True])
+@pytest.mark.parametrize("form", ["block", "savepoint", "raise_mark"])
+async def test_async_commit_fails_after_a_caught_refusal(db, form, is_session):
+    db.deposit(fence(5, "accounts/2"))
+    engine = db.async_engine()
+    send_begin(engine.sync_engine)
+    async with async_sessionmaker(engine)() if is_session else engine.connect() as handle:
+        with pytest.raises(TransactionError, match="not committed"):
+            async with handle.begin():
+                await handle.run_sync(pay_three, form, 2)
+        assert (db.entries(), db.marks()) == ([], [5])
+        await handle.rollback()
+        async with handle.begin():
+            await handle.run_sync(pay_three, form, None)
+    await engine.dispose()
+    assert db.entries() == [1, 2, 3]
+
+
+@only("sqlite")
+def test_connection_outside_the_guard_has_no_listeners(engine):
+    with fenced(engine, fence(5)):
+        pass
+    with engine.connect() as connection, Session(connection) as session:
+        session.get(Account, 1)
+        assert not connection.dispatch.before_cursor_execute
+        assert not connection.dispatch.commit
 
 
 def test_error_that_a_savepoint_has_undone_is_harmless(db, handle):

@@ -136,7 +136,6 @@ def test_batch_with_composite_keys_subclasses_and_expressions(
 @pytest.mark.parametrize(
     "loader", ["contains_eager", "joinedload", "subqueryload", "immediateload"]
 )
-@pytest.mark.filterwarnings("ignore:the guard loads")
 def test_batch_gives_each_object_its_own_children(session: Session, loader: str) -> None:
     option = getattr(orm, loader)(Cart.notes).load_only(Note.cart_id)
     query = select(Cart).join(Cart.notes).options(option)
@@ -156,24 +155,6 @@ def test_objects_of_a_query_for_two_classes(db: Database, session: Session, opti
     with session, fenced(session, fence(5)):
         pass
     assert [(cart.total, note.cart_id) for cart, note in rows] == [(7, 9)] * 2
-
-
-@only("sqlite")
-@pytest.mark.parametrize("expires", [False, True])
-@pytest.mark.parametrize("is_known", [False, True])
-@pytest.mark.parametrize("loader", ["contains_eager", "joinedload"])
-def test_only_contains_eager_gives_a_warning(
-    session: Session, recwarn: pytest.WarningsRecorder, expires: bool, is_known: bool, loader: str
-) -> None:
-    session.expire_on_commit = expires
-    carts = [first_cart(session)] if is_known else []
-    query = select(Cart).join(Cart.notes).options(getattr(orm, loader)(Cart.notes))
-    carts += session.scalars(query.where(Note.id == 1)).unique()
-    with fenced(session, fence(5)):
-        assert carts[0].notes
-    if loader == "contains_eager":
-        assert "Cart.notes again, without any filter" in str(recwarn.pop(RuntimeWarning).message)
-    assert RuntimeWarning not in {warning.category for warning in recwarn}
 
 
 @only("sqlite")

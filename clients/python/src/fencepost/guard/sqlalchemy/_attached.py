@@ -22,17 +22,18 @@ from sqlalchemy.orm import InstanceState, LoaderCallableStatus, Mapper, Session
 from sqlalchemy.orm.attributes import instance_state
 
 from .._errors import TransactionError
+from ._filters import note_merged
 from ._fingerprints import has_changed
 from ._watch import watch_of
 
-# An attribute of the state. No value of the object was read before this tick. A pickle omits it.
-_SINCE = "fencepost_since"
 # Stands for an old value that is outdated, or that a change in place has destroyed.
 _CONFLICT = object()
 _MUTABLE = (dict, list, set, Mutable)
 # A write may convert these. The database cannot compare JSON, and may ignore the case of text.
 _CONVERTED = (date, Enum, UUID)
-_clock = count(1)
+# No value of an object was read before the tick in the attribute `fencepost_since` of its state.
+# A pickle omits that attribute.
+clock = count(1)
 _merge = Session._merge
 
 
@@ -52,13 +53,13 @@ _periods: WeakKeyDictionary[Session, _Period] = WeakKeyDictionary()
 
 def begin_period(session: Session) -> None:
     """Call this for a new mark, before the expiry of the session's objects."""
-    _periods[session] = _Period(next(_clock))
+    _periods[session] = _Period(next(clock))
     for state in session.identity_map.all_states():
         note_current(state)
 
 
-def note_current(state: InstanceState[Any]) -> None:
-    state.__dict__[_SINCE] = next(_clock)
+def note_current(state: Any) -> None:
+    state.fencepost_since = next(clock)
 
 
 def note_refreshed(state: InstanceState[Any], names: Collection[str] | None) -> None:
@@ -77,7 +78,7 @@ def _seen_by(state: InstanceState[Any]) -> dict[str, object] | None:
 def _period_after(session: Session, state: InstanceState[Any]) -> _Period | None:
     """Returns the period of a fenced session, if the object has read its row before that."""
     period = _periods.get(session)
-    if period and state.has_identity and getattr(state, _SINCE, 0) < period.start:
+    if period and state.has_identity and getattr(state, "fencepost_since", 0) < period.start:
         return period if watch_of(session).fenced(session) else None
     return None
 
@@ -120,9 +121,10 @@ def _on_attached(session: Session, instance: object) -> None:
 def _watched_merge(session: Session, state: InstanceState[Any], *rest: Any, **more: Any) -> Any:
     """No event shows the source of a merge. This method runs for each object of its cascade."""
     merged = _merge(session, state, *rest, **more)
-    if (period := _period_after(session, state)) and (
-        target := instance_state(merged)
-    ) is not state:
+    if (target := instance_state(merged)) is state:
+        return merged
+    note_merged(state, target, load=more["load"])
+    if period := _period_after(session, state):
         seen = period.seen.setdefault(target, {})
         seen.update(_old_columns(state))
         # A merge also replaces each loaded collection.

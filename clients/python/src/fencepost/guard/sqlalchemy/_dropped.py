@@ -1,21 +1,18 @@
-"""Notices if the guard's expiry has dropped a filter, or a change that was not yet flagged.
+"""Notices if the guard's expiry has dropped a change that was not yet flagged.
 
-A dropped filter only gives a warning, because a join need not filter. A dropped change is refused
-when the application flags it.
+The change is refused when the application flags it.
 """
 
-import warnings
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
-from weakref import WeakKeyDictionary, WeakValueDictionary, ref
+from weakref import WeakKeyDictionary, ref
 
 from sqlalchemy import event
 from sqlalchemy.orm import InstanceState, LoaderCallableStatus, Mapper, Session
 
 from .._errors import TransactionError
-from ._attached import note_current, note_refreshed
-from ._fingerprints import fingerprint, forget, has_changed, watch_reads
+from ._fingerprints import fingerprint, has_changed
 
 
 @dataclass
@@ -29,19 +26,11 @@ class _Change:
     reloaded: object = None
 
 
-# The collections that `contains_eager` has filled, by id.
-_joined: WeakValueDictionary[int, Any] = WeakValueDictionary()
 _changes: WeakKeyDictionary[InstanceState[Any], dict[str, _Change]] = WeakKeyDictionary()
 
 
 def before_expiry(session: Session, state: InstanceState[Any], name: str, value: Any) -> bool:
     """Returns whether this expiry or an earlier one drops a change."""
-    if id(value) in _joined:
-        message = (
-            f"the guard loads {state.class_.__name__}.{name} again, without any filter of its"
-            " `contains_eager`; run that query after the call"
-        )
-        warnings.warn(message, RuntimeWarning, stacklevel=1)
     if has_changed(state, name, value):
         transaction: object = session.get_transaction()
         change = _Change(fingerprint(value), ref(transaction) if session.expire_on_commit else None)
@@ -49,36 +38,7 @@ def before_expiry(session: Session, state: InstanceState[Any], name: str, value:
     return name in _changes.get(state, {})
 
 
-@event.listens_for(Mapper, "load", raw=True)
-def _on_load(state: InstanceState[Any], context: Any, is_new: bool = True) -> None:
-    """Runs for each object that the application loads, so it usually only looks up its class."""
-    kind: Any = state.class_
-    try:
-        joined = context.attributes[kind]
-    except AttributeError:  # There is no query, as in `merge`.
-        watch_reads(kind)
-        return
-    except KeyError:
-        watch_reads(kind)
-        # An object does not keep this option. Only the private notes of its query show it.
-        joined = context.attributes[kind] = [
-            key[1][-1].key
-            for key in context.attributes
-            if isinstance(key, tuple) and key[0] == "user_defined_eager_row_processor"
-        ]
-    if is_new:
-        note_current(state)
-    for name in joined:
-        # The join fills this collection.
-        if (state, name) in context.attributes and name in state.dict:
-            _joined[id(state.dict[name])] = state.dict[name]
-
-
-@event.listens_for(Mapper, "refresh", raw=True)
-def _on_refresh(state: InstanceState[Any], context: object, names: Collection[str] | None) -> None:
-    _on_load(state, context, is_new=False)
-    note_refreshed(state, names)
-    forget(state, names)
+def note_reloaded(state: InstanceState[Any], names: Collection[str] | None) -> None:
     for name, change in _changes.get(state, {}).items():
         if names is None or name in names:
             change.reloaded = state.dict.get(name)

@@ -1,6 +1,6 @@
 """Tells a change in place of a plain value, such as JSON, from the write of another holder.
 
-SQLAlchemy keeps no copy of what it has loaded, so the guard keeps a fingerprint. Taking it during
+SQLAlchemy keeps no copy of what it has loaded, so the guard keeps a snapshot. Taking it during
 the load would slow every query. The application cannot change a value before it has read the
 attribute, so the first read takes it.
 """
@@ -16,7 +16,7 @@ from sqlalchemy.orm.attributes import instance_state
 from sqlalchemy.types import Indexable
 
 _PLAIN = (dict, list, set)
-# An attribute of the state, with the id and the fingerprint of each plain value as it was first
+# An attribute of the state, with the id and a snapshot of each plain value as it was first
 # read or last written. A weak dictionary would be slower.
 _STORED = "fencepost_stored"
 _read = InstrumentedAttribute.__get__
@@ -33,8 +33,9 @@ class _WatchedAttribute(InstrumentedAttribute[Any]):
         value = _read(self, instance, owner)
         if type(value) in _PLAIN:
             stored = instance_state(instance).__dict__.setdefault(_STORED, {})
-            if self.key not in stored or stored[self.key][0] != id(value):
-                stored[self.key] = id(value), fingerprint(value)
+            key = self.key
+            if key not in stored or stored[key][0] != id(value):
+                stored[key] = id(value), _snapshot(value)
         return value
 
 
@@ -59,6 +60,14 @@ def _may_be_plain(column_type: Any) -> bool:
     )
 
 
+def _snapshot(value: Any) -> bytes | str:
+    """Takes half the time of `fingerprint`, but equal values can have different snapshots."""
+    try:
+        return marshal.dumps(value)
+    except ValueError:
+        return repr(value)
+
+
 def fingerprint(value: Any) -> object:
     try:
         # This is faster than `repr`. In version 2, the result depends only on the contents.
@@ -69,7 +78,10 @@ def fingerprint(value: Any) -> object:
 
 def has_changed(state: InstanceState[Any], name: str, value: Any) -> bool:
     identity, stored = getattr(state, _STORED, {}).get(name, (None, None))
-    return bool(identity == id(value) and fingerprint(value) != stored)
+    if identity != id(value):
+        return False
+    before = fingerprint(marshal.loads(stored)) if isinstance(stored, bytes) else stored
+    return fingerprint(value) != before
 
 
 def forget(state: InstanceState[Any], names: Collection[str] | None) -> None:
@@ -83,7 +95,7 @@ def _record(state: InstanceState[Any], names: Collection[str] | None = None) -> 
     kind: Any = state.class_
     for name in watch_reads(kind):
         if (names is None or name in names) and type(value := state.dict.get(name)) in _PLAIN:
-            state.__dict__.setdefault(_STORED, {})[name] = id(value), fingerprint(value)
+            state.__dict__.setdefault(_STORED, {})[name] = id(value), _snapshot(value)
 
 
 @event.listens_for(Mapper, "after_insert", raw=True)

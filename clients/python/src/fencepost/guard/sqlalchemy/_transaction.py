@@ -16,7 +16,9 @@ from .._driver_errors import is_read_only
 from .._drivers import autocommits
 from .._errors import TransactionError
 from .._locked_marks import record_locked
+from . import _loads  # noqa: F401 (it adds listeners)
 from ._attached import begin_period
+from ._filters import expire_all
 from ._reload import reload
 from ._replaced import replacing_values
 from ._watch import STAY_ON_PRIMARY, Call, Handle, Watch, begun_by_savepoint, watch_of
@@ -158,7 +160,7 @@ def _raise(handle: Handle, watch: Watch, call: Call) -> Connection:
             if connection.dialect.is_async or not handle.expire_on_commit:
                 reload(handle)
             else:
-                handle.expire_all()
+                expire_all(handle)
     return connection
 
 

@@ -1,13 +1,13 @@
 """Listens to SQLAlchemy's events, and stops commits and writes that the guard does not cover.
 
-The import adds the listeners for all sessions and engines. Adding them later is not thread-safe,
-and adding them to each session or connection is slow. They change only fenced transactions.
+The import adds the listeners for all sessions. Any listener slows each statement of its connection,
+so a connection gets them only when the guard has seen it, or one of its sessions.
 """
 
 import inspect
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary, WeakSet, ref
 
 from sqlalchemy import Connection, Engine, event
@@ -93,14 +93,39 @@ class Watch:
 
 
 _watches: WeakKeyDictionary[Handle, Watch] = WeakKeyDictionary()
-# The sessions that have used each connection.
-_sessions: WeakKeyDictionary[Connection, list[ref[Session]]] = WeakKeyDictionary()
+# An attribute of a connection with the sessions that have used it, and one of a session with its
+# connections. Each transaction adds to them, and weak dictionaries would be slower.
+_PARTNERS = "fencepost_partners"
+# An attribute of a connection that has the listeners.
+_IS_WATCHED = "fencepost_is_watched"
 # The transactions that `begin_nested()` has begun, around its savepoint.
 begun_by_savepoint: WeakSet[SessionTransaction] = WeakSet()
 
 
 def watch_of(handle: Handle) -> Watch:
-    return _watches.get(handle) or _watches.setdefault(handle, Watch())
+    if not (watch := _watches.get(handle)):
+        watch = _watches[handle] = Watch()
+        for connection in _partners(handle) if isinstance(handle, Session) else [handle]:
+            _listen_to(connection)
+    return watch
+
+
+def _partners(handle: Handle) -> list[Any]:
+    alive = (partner for each in getattr(handle, _PARTNERS, ()) if (partner := each()) is not None)
+    return [partner for partner in alive if not getattr(partner, "closed", False)]
+
+
+def _add_partner(handle: Handle, partner: Handle) -> None:
+    others = [ref(other) for other in _partners(handle) if other is not partner]
+    setattr(handle, _PARTNERS, [*others, ref(partner)])
+
+
+def _listen_to(connection: Connection) -> None:
+    if getattr(connection, _IS_WATCHED, False):
+        return
+    setattr(connection, _IS_WATCHED, True)
+    event.listen(connection, "commit", _on_commit)
+    event.listen(connection, "before_cursor_execute", _on_statement, retval=True)
 
 
 def _is_current(transaction: ref[object] | None, handle: Handle) -> bool:
@@ -109,15 +134,17 @@ def _is_current(transaction: ref[object] | None, handle: Handle) -> bool:
 
 
 def _watches_on(connection: Connection) -> Iterator[tuple[Handle, Watch]]:
-    for handle in connection, *(session() for session in _sessions.get(connection, ())):
-        if handle is not None and (watch := _watches.get(handle)):
+    for handle in connection, *_partners(connection):
+        if watch := _watches.get(handle):
             yield handle, watch
 
 
 @event.listens_for(Session, "after_begin")
 def _on_begin(session: Session, _transaction: object, connection: Connection) -> None:
-    others = [other for other in _sessions.get(connection, ()) if other() not in (None, session)]
-    _sessions[connection] = [*others, ref(session)]
+    _add_partner(connection, session)
+    _add_partner(session, connection)
+    if session in _watches:
+        _listen_to(connection)
 
 
 @event.listens_for(Session, "after_transaction_create")
@@ -143,7 +170,6 @@ def _on_session_commit(session: Session) -> None:
         raise TransactionError(_COMMIT_INSIDE)
 
 
-@event.listens_for(Engine, "commit")
 def _on_commit(connection: Connection) -> None:
     for handle, watch in _watches_on(connection):
         is_refused = watch.is_refused(handle)
@@ -157,10 +183,15 @@ def _on_commit(connection: Connection) -> None:
             raise TransactionError(NOT_COMMITTED if is_refused else _COMMIT_INSIDE)
 
 
-@event.listens_for(Engine, "before_cursor_execute")
-def _on_statement(connection: Connection, _cursor: object, statement: str, *_: object) -> None:
-    if connection not in _sessions:
-        return
+def _on_statement(
+    connection: Connection, _cursor: object, statement: str, parameters: object, *_: object
+) -> tuple[str, object]:
+    if hasattr(connection, _PARTNERS):
+        _check_statement(connection, statement)
+    return statement, parameters
+
+
+def _check_statement(connection: Connection, statement: str) -> None:
     for handle, watch in _watches_on(connection):
         if handle is not connection and watch.is_refused(handle) and is_write(statement):
             raise TransactionError(NEEDS_ROLLBACK)
