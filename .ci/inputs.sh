@@ -4,7 +4,7 @@
 # .ci/passed has a hash of the inputs with which each of these steps last passed. So the decision needs no base commit, and a
 # change cannot slip through between two runs: the step runs every time until `.ci/run --record` has stored its new hash.
 
-readonly conditional_steps=(go java python typescript conformance guards probe login web_page_lints payment alerts chart logrotate publish openapi generated_code benchmark_lints released_programs)
+readonly conditional_steps=(go java python typescript {go,java,python,typescript}_orms conformance guards probe login web_page_lints payment alerts chart logrotate publish openapi generated_code benchmark_lints released_programs)
 # Those of them that start a node.
 readonly server_steps=(conformance chart logrotate openapi released_programs)
 readonly passed=.ci/passed
@@ -19,6 +19,9 @@ inputs() {
     guard_test+=(examples/recipes docs/reference/sql.md)
     # These tests run `fencepost guard`, but no node.
     guard_test+=(src/cli/{main.rs,commands/mod.rs,os,output,session,text})
+    # These tests use the scripts of `fencepost guard sql`. A node only grants their locks, which `conformance` tests.
+    local orm_test=(".ci/clients/${1%_orms}" .ci/{databases,steps/fencing.sh} "clients/${1%_orms}" docs/reference/{orms,sql}.md)
+    orm_test+=(src/guards/enforcement src/cli/commands/guard/sql.rs)
     # The versions of the toolchains, and the installed packages.
     files .github/actions/prepare .ci/steps/setup.sh || return
     # Any crate can change what a node does, so these steps depend on all that the program is built from.
@@ -30,6 +33,7 @@ inputs() {
     java) files "${library[@]}" benches/zones/java ;;
     python) files "${library[@]}" benches/zones tools/{set-home,releasing/home} 'tests/deploy/*.py' tests/integrations/json-api ;;
     typescript) files "${library[@]}" ;;
+    go_orms | java_orms | python_orms | typescript_orms) files "${orm_test[@]}" ;;
     conformance) files .ci/{clients,steps/{libraries,rust}.sh} clients ':!*.md' proto tests/{cluster/fixture.rs,support,system/cluster} ;;
     guards) files "${guard_test[@]}" tests/{guards,compatibility/releases} docs/guards ;;
     probe) files "${guard_test[@]}" tests/system/probe ;;

@@ -84,6 +84,22 @@ step_drivers_and_frameworks() {
     .ci/hosts-http
 }
 
+# Tests Go's guards for GORM, pgx and database/sql.
+# Needs: root, tools, Go
+step_go_orms() { client_with_databases go stacks; }
+
+# Tests Java's guards for JPA, Spring, MyBatis and JDBC.
+# Needs: root, tools, Java
+step_java_orms() { client_with_databases java stacks; }
+
+# Tests Python's guards for Django, SQLAlchemy and the drivers.
+# Needs: root, tools, Python
+step_python_orms() { client_with_databases python stacks; }
+
+# Tests TypeScript's guards for Prisma, Drizzle, Knex and the drivers.
+# Needs: root, tools, C++, Node.js
+step_typescript_orms() { client_with_databases typescript stacks; }
+
 # Tests fenced transactions in all ORMs and drivers: the tests of each language, then a common scenario.
 # Needs: root, tools, C++, Go, Java, Node.js, Python
 # It compiles modules for Node.js, so it also needs the headers of Node.js.
@@ -111,11 +127,15 @@ step_newest_orms() {
 }
 
 each_client_with_databases() {
-    local binary language
+    local language
+    for language in "${languages[@]}"; do client_with_databases "$language" "$1"; done
+}
+
+# client_with_databases LANGUAGE COMMAND
+client_with_databases() {
+    local binary
     binary="$(debug_binary)"
-    for language in "${languages[@]}"; do
-        FENCEPOST_BINARY="$binary" .ci/databases ".ci/clients/$language" "$1"
-    done
+    FENCEPOST_BINARY="$binary" .ci/databases ".ci/clients/$1" "$2"
 }
 
 # Tests the scripts of `guard sql` on the oldest and the newest PostgreSQL.
