@@ -5,15 +5,19 @@ Create the table with the output of:
     fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers --idle-timeout 30s
 """
 
-from psycopg.rows import tuple_row
+import re
 
+from psycopg.errors import InvalidTextRepresentation
+
+# A refused token fails the statement, and so the transaction, by an invalid number.
 RAISE = """
-INSERT INTO fencing_marks (resource, issuer, token) VALUES (%(resource)s, %(issuer)s, %(token)s)
-ON CONFLICT (resource) DO UPDATE SET token = excluded.token
-WHERE fencing_marks.issuer = excluded.issuer AND fencing_marks.token <= excluded.token
+INSERT INTO fencing_marks AS mark (resource, issuer, token) VALUES (%(resource)s, %(issuer)s, %(token)s)
+ON CONFLICT (resource) DO UPDATE SET token = CASE
+    WHEN mark.issuer = excluded.issuer AND mark.token <= excluded.token THEN excluded.token
+    ELSE CAST('fencepost refuses this token, the mark is ' || mark.token || ' of <' || mark.issuer || '>' AS bigint) END
 RETURNING token
 """
-FIND = "SELECT issuer, token FROM fencing_marks WHERE resource = %(resource)s"
+REFUSAL = re.compile(r"fencepost refuses this token, the mark is (\d+) of <(.*)>")
 
 
 class RefusedError(Exception):
@@ -23,11 +27,16 @@ class RefusedError(Exception):
 def fenced(cursor, issuer, resource, token):
     """Call this first in a transaction. It locks the mark until the transaction ends."""
     values = {"issuer": issuer, "resource": resource, "token": token}
-    # In pipeline mode, rowcount is unknown, and a used cursor may return an earlier result.
-    with cursor.connection.cursor(row_factory=tuple_row) as fresh:
-        if fresh.execute(RAISE, values).fetchone():
-            return
-        expected, mark = fresh.execute(FIND, values).fetchone()
+    try:
+        # In pipeline mode, only a fetch waits for the result, and a used cursor may return an earlier one.
+        with cursor.connection.cursor() as fresh:
+            if fresh.execute(RAISE, values).fetchone():
+                return
+        raise RuntimeError("a trigger on fencing_marks has suppressed the write")
+    except InvalidTextRepresentation as error:
+        if not (refusal := REFUSAL.search(error.diag.message_primary)):
+            raise
+    mark, expected = refusal.groups()
     if expected != issuer:
         raise RefusedError(f"foreign fencing token: {resource} is fenced by {expected}")
     raise RefusedError(f"stale fencing token: presented {token}, required at least {mark}")

@@ -11,16 +11,20 @@ INSERT INTO fencing_marks (resource, issuer, token, admissions) VALUES (:resourc
     ON DUPLICATE KEY UPDATE resource = resource;
 
 -- The second reads how often a token was admitted. If the transaction has read something before, this is an old number
--- from its snapshot. If there is no row, the snapshot is older than the mark: run the transaction again.
+-- from its snapshot. If there is no row, the snapshot is older than the mark: pass -1 to the next statement.
 -- name: raise-2 mysql
 SELECT admissions FROM fencing_marks WHERE resource = :resource;
 
--- The third compares and raises the mark, unless another transaction was admitted since the snapshot was taken:
+-- The third compares and raises the mark. It fails with error 1690, an overflow that it causes on purpose, if the token
+-- is stale or foreign, or if another transaction was admitted since the snapshot was taken.
 -- name: raise-3 mysql
-UPDATE fencing_marks SET token = :token, admissions = admissions + 1
-    WHERE resource = :resource AND issuer = :issuer AND token <= :token AND admissions = :admissions;
+INSERT INTO fencing_marks (resource, issuer, token, admissions) VALUES (:resource, :issuer, :token, :admissions)
+    ON DUPLICATE KEY UPDATE
+    admissions = admissions + SIGN(~0 + IF(
+        issuer = VALUES(issuer) AND token <= VALUES(token) AND admissions = VALUES(admissions), 0, 1)),
+    token = VALUES(token);
 
--- If this changes no row, the token is refused. Read the reason with the next statement. If the issuer is yours and the
--- mark is not higher, the snapshot was too old: run the transaction again.
+-- The error does not end the transaction. Before you roll back, the next statement can read the reason. If the issuer is
+-- yours and the mark is not higher, the snapshot was too old: run the transaction again.
 -- name: why-mark mysql
 SELECT issuer, token FROM fencing_marks WHERE resource = :resource FOR UPDATE;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Mutex};
 
-use fencepost_guards::{enforcement::Enforcement, sql::GuardTable};
+use fencepost_guards::sql::GuardTable;
 use sqlx::{MySql, Postgres, Sqlite};
 
 use crate::fixtures::rules;
@@ -26,9 +26,10 @@ on_each_database!(
 /// The name of a database on the page.
 trait OnPage: TestDialect {
     const CALLED: &str;
-    /// The affected rows of a statement on one row that leaves it unchanged: sqlx requests found rows from
-    /// MySQL.
-    const UNCHANGED: u64 = 0;
+    /// The affected rows of an upsert that changes an existing row.
+    const UPDATED: u64 = 1;
+    /// A part of the error with which a statement refuses a token, if the mark is 7.
+    const REFUSAL: &str = "fencepost refuses this token, the mark is 7";
 }
 
 impl OnPage for Sqlite {
@@ -41,7 +42,8 @@ impl OnPage for Postgres {
 
 impl OnPage for MySql {
     const CALLED: &str = "mysql";
-    const UNCHANGED: u64 = 1;
+    const UPDATED: u64 = 2;
+    const REFUSAL: &str = "BIGINT UNSIGNED value is out of range";
 }
 
 /// Types of another version of sqlx are other types, so the page must name the version with which this crate
@@ -131,6 +133,13 @@ impl<DB: OnPage> Page<DB> {
     }
 }
 
+/// The row count of a statement, or `None` if it has refused the token.
+fn count_or_refusal<DB: OnPage>(result: Result<u64, sqlx::Error>) -> Option<u64> {
+    result
+        .inspect_err(|error| assert!(error.to_string().contains(DB::REFUSAL), "{error}"))
+        .ok()
+}
+
 async fn the_pages_statements_on_rows_fence<DB: OnPage>(database: Database<DB>) {
     let page = Page::<DB>::new();
     let mut connection = database.connect().await;
@@ -141,49 +150,26 @@ async fn the_pages_statements_on_rows_fence<DB: OnPage>(database: Database<DB>) 
             ("balance", token),
             ("version", "0"),
         ];
-        let done = DB::count(&mut connection, &page.get(name, &values)).await;
-        let why = page.get("why", &[("id", id)]);
-        let why = DB::texts(&mut connection, &why).await.unwrap();
-        (done.unwrap(), why.concat())
+        count_or_refusal::<DB>(DB::count(&mut connection, &page.get(name, &values)).await)
     };
-    let mark = |token: &str| vec![token.to_owned()];
-    assert_eq!(write("update", "1", "7").await, (1, mark("7")));
-    assert_eq!(write("update", "1", "6").await, (0, mark("7")));
-    assert_eq!(write("update", "1", "7").await, (1, mark("7")));
-    assert_eq!(write("update", "2", "7").await, (0, vec![]));
-    assert_eq!(write("upsert", "2", "7").await, (1, mark("7")));
-    assert_eq!(write("upsert", "2", "6").await, (DB::UNCHANGED, mark("7")));
-    let changed = 1 + DB::UNCHANGED;
-    assert_eq!(write("upsert", "2", "8").await, (changed, mark("8")));
+    assert_eq!(write("update", "1", "7").await, Some(1));
+    assert_eq!(write("update", "1", "6").await, None);
     assert_eq!(database.account(1).await, Some((7, 7)));
+    assert_eq!(write("update", "1", "7").await, Some(1));
+    assert_eq!(write("update", "2", "7").await, Some(0));
+
+    assert_eq!(write("upsert", "2", "7").await, Some(1));
+    assert_eq!(write("upsert", "2", "6").await, None);
+    assert_eq!(database.account(2).await, Some((7, 7)));
+    assert_eq!(write("upsert", "2", "8").await, Some(DB::UPDATED));
     assert_eq!(database.account(2).await, Some((8, 8)));
 
-    let mut write = async |token, version| {
-        let values = [
-            ("id", "1"),
-            ("token", token),
-            ("balance", token),
-            ("version", version),
-        ];
-        let done = DB::count(&mut connection, &page.get("version", &values)).await;
-        let why = page.get("why-version", &[("id", "1")]);
-        let why = DB::numbers(&mut connection, &why).await.unwrap();
-        (done.unwrap(), why.concat())
-    };
-    assert_eq!(write("7", "0").await, (1, vec![7, 1]));
-    assert_eq!(write("7", "0").await, (0, vec![7, 1]), "a version conflict");
-    assert_eq!(write("6", "1").await, (0, vec![7, 1]), "stale");
-
-    if DB::CALLED != "mysql" {
-        let update = page.get(
-            "update-with-triggers",
-            &[("id", "1"), ("token", "9"), ("balance", "9")],
-        );
-        assert_eq!(DB::count(&mut connection, &update).await.unwrap(), 0);
-        let triggers = Enforcement::of_table(DB::DIALECT, "accounts").unwrap();
-        database.apply(&triggers.apply().unwrap()).await;
-        assert_eq!(DB::count(&mut connection, &update).await.unwrap(), 1);
-    }
+    assert_eq!(write("version", "1", "6").await, None);
+    assert_eq!(write("version", "1", "7").await, Some(1));
+    let conflict = write("version", "1", "8").await;
+    assert_eq!(conflict, Some(0), "the version has changed");
+    assert_eq!(write("version", "1", "6").await, None, "also stale");
+    assert_eq!(database.account(1).await, Some((7, 7)));
     page.all_used(false);
 }
 
@@ -221,17 +207,25 @@ async fn the_pages_statements_on_marks_fence<DB: OnPage>(database: Database<DB>)
             }
             _ => DB::count(&mut tx, &page.get("raise", &values)).await,
         };
-        let why = DB::texts(&mut tx, &page.get("why-mark", &values))
-            .await
-            .unwrap();
-        tx.commit().await.unwrap();
-        (raised.unwrap(), why.concat().join(" "))
+        let raised = count_or_refusal::<DB>(raised);
+        if raised.is_some() {
+            tx.commit().await.unwrap();
+        } else {
+            if DB::CALLED == "mysql" {
+                let why = DB::texts(&mut tx, &page.get("why-mark", &values)).await;
+                assert_eq!(why.unwrap().concat(), ["bank", "7"]);
+            }
+            tx.rollback().await.unwrap();
+        }
+        raised.is_some()
     };
-    assert_eq!(raise("bank", "7").await, (1, "bank 7".to_owned()));
-    assert_eq!(raise("bank", "6").await, (0, "bank 7".to_owned()));
-    assert_eq!(raise("bank", "7").await, (1, "bank 7".to_owned()));
-    assert_eq!(raise("casino", "9").await, (0, "bank 7".to_owned()));
-    assert_eq!(raise("bank", "8").await, (1, "bank 8".to_owned()));
+    assert!(raise("bank", "7").await);
+    assert!(!raise("bank", "6").await);
+    assert!(raise("bank", "7").await);
+    assert!(!raise("casino", "9").await);
+    assert!(raise("bank", "8").await);
+    let mark = DB::texts(&mut connection, "SELECT issuer, token FROM fencing_marks").await;
+    assert_eq!(mark.unwrap().concat(), ["bank", "8"]);
     if DB::CALLED == "mysql" {
         database.run(
             "ALTER TABLE fencing_marks ADD updated_at DATETIME(6);

@@ -61,22 +61,14 @@ def stale_and_foreign_holders_change_nothing(one, two):
     assert balances(one) == [60, 140]
 
 
-def a_refusal_locks_the_mark_until_its_transaction_ends(one, two):
-    with connect() as hasty:
-        hasty.execute("SET lock_timeout = '20ms'")
+def no_write_commits_after_a_swallowed_refusal(one, two):
+    try:
         with one.transaction(), one.cursor() as cursor:
-            try:
-                fenced_table.fenced(cursor, "prod", "ledger", 6)
-            except fenced_table.RefusedError:
-                pass  # the mistake: the transaction continues
-            try:
-                transfer(hasty, 7, 0)
-            except psycopg.errors.LockNotAvailable:
-                pass
-            else:
-                raise AssertionError("the guide says that a refusal locks the mark")
-        assert refused(lambda: transfer(one, 6, 10)).startswith("stale")
-        transfer(hasty, 7, 0)
+            refused(lambda: fenced_table.fenced(cursor, "prod", "ledger", 6))  # the mistake: the transaction continues
+            cursor.execute("UPDATE accounts SET balance = 0")
+    except psycopg.errors.InFailedSqlTransaction:
+        pass
+    assert balances(two) == [60, 140]
 
 
 def the_triggers_need_the_token_in_each_row(one, two):
@@ -126,7 +118,7 @@ with connect() as one, connect() as two:
     for check in (
         writes_commit_with_the_mark_or_not_at_all,
         stale_and_foreign_holders_change_nothing,
-        a_refusal_locks_the_mark_until_its_transaction_ends,
+        no_write_commits_after_a_swallowed_refusal,
         the_triggers_need_the_token_in_each_row,
         a_newer_holder_waits_for_an_admitted_transaction_and_sees_its_writes,
     ):
