@@ -49,7 +49,7 @@
 //!
 //! | field | limit |
 //! |---|---|
-//! | `writes-after-refusal` | Only in SQLite: the guard rolls back, but cannot stop later statements. |
+//! | `commit-after-refusal` | Not in PostgreSQL: a refusal undoes earlier writes, but the guard cannot fail the commit. |
 //! | `hidden-savepoints` | The guard cannot see that a transaction is nested. |
 //!
 //! A program without a pool replaces a lost connection before its next transaction.

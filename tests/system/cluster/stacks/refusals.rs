@@ -59,8 +59,6 @@ pub(super) async fn swallowed(app: &mut Application, database: &Database) {
     let (late, valid) = (fence("swallowed", 5), fence("a valid mark", 5));
     let newer = fence("swallowed", 6);
     database.deposit(&newer).await;
-    let writes_anyway = app.has_limit("writes-after-refusal");
-    assert!(!writes_anyway || database.dialect == Dialect::Sqlite);
     let outer = fenced(&valid);
     let both = with_fences("raise", &[&late, &valid]);
     for (begin, call, writes_first) in [
@@ -79,9 +77,7 @@ pub(super) async fn swallowed(app: &mut Application, database: &Database) {
         // An ORM refuses unsaved changes before it presents the token.
         let kind = app.run(&call).await.expect_err(&call).kind;
         assert!(kind == "stale" || (writes_first && kind == "usage"));
-        if !writes_anyway {
-            app.run(&later.command).await.ok();
-        }
+        app.run(&later.command).await.ok();
         let ended = app.run("end").await;
         assert!(begin == "begin" || ended.is_err(), "the block reports it");
         assert!(!early.arrived(database).await && !later.arrived(database).await);
@@ -93,6 +89,41 @@ pub(super) async fn swallowed(app: &mut Application, database: &Database) {
         let write = Write::increment(app).await;
         app.all(&["end"]).await;
         assert!(write.arrived(database).await);
+    }
+}
+
+/// The application writes, skips a resource whose token is refused, and commits. The refusal has undone the write.
+pub(super) async fn undone_writes(app: &mut Application, database: &Database) {
+    let (late, valid) = (fence("skipped", 5), fence("paid", 5));
+    database.deposit(&fence("skipped", 6)).await;
+    let hides_loss = app.has_limit("commit-after-refusal");
+    assert!(!hides_loss || database.dialect != Dialect::Postgres);
+    for (is_write_fenced, refused_calls) in [
+        (false, vec![raise(&late)]),
+        (true, vec![raise(&late)]),
+        (true, vec![fenced(&late)]),
+        (true, vec![raise(&late), raise(&late)]),
+    ] {
+        app.all(&["begin"]).await;
+        if is_write_fenced {
+            app.all(&[&raise(&valid)]).await;
+        }
+        let write = Write::increment(app).await;
+        for call in &refused_calls {
+            app.run(call).await.expect_err(call);
+        }
+        let is_committed = app.run("end").await.is_ok();
+        // A block that cannot join a transaction may leave it as it is.
+        let has_arrived = write.arrived(database).await;
+        assert!(
+            has_arrived == is_committed || hides_loss,
+            "{refused_calls:?}: the commit must say whether the write has arrived"
+        );
+
+        app.all(&["begin", &raise(&valid)]).await;
+        let write = Write::increment(app).await;
+        app.all(&["end"]).await;
+        assert!(write.arrived(database).await, "the next commit works");
     }
 }
 

@@ -38,6 +38,7 @@ pub(super) async fn run(stack: Stack, database: Database) {
     refusals::late_holder(app, database, "late").await;
     refusals::issuers(app, database, "foreign").await;
     refusals::swallowed(app, database).await;
+    refusals::undone_writes(app, database).await;
     refusals::names(app, database).await;
     pauses::between_read_and_mark(app, database).await;
     pauses::inside_the_block(app, database).await;
