@@ -125,7 +125,9 @@ def test_caught_timeout_of_the_mark_undoes_only_its_block(db):
 
 def test_refusal_unlocks_the_mark_and_survives_a_savepoint(db):
     db.deposit(fence(5))
-    with transaction.atomic():
+
+    @transaction.atomic
+    def run():
         add(1)
         transaction.on_commit(lambda: pytest.fail("nothing was committed"))
         with pytest.raises(StaleTokenError), transaction.atomic(), fenced(fence(4)):
@@ -133,6 +135,9 @@ def test_refusal_unlocks_the_mark_and_survives_a_savepoint(db):
         db.deposit(fence(6))
         with pytest.raises(transaction.TransactionManagementError):
             add(2)
+
+    with pytest.raises(TransactionError, match="not committed"):
+        run()
     add(3)
     assert db.entries() == [3]
 
@@ -266,7 +271,9 @@ def test_both_forms_inside_a_test_case(db):
                         raise_mark(lease)
             with pytest.raises(StaleTokenError), fenced(old):
                 pass
-            with transaction.atomic():
+            with transaction.atomic(), pytest.raises(StaleTokenError), fenced(old):
+                pass  # The test's earlier write is no part of this transaction.
+            with pytest.raises(TransactionError, match="not committed"), transaction.atomic():  # noqa: PT012
                 add(2)
                 with pytest.raises(StaleTokenError), transaction.atomic(), fenced(old):
                     pass
@@ -292,16 +299,40 @@ def resource_of(request):
     return request.resolver_match.kwargs["name"]
 
 
-urlpatterns = [path("sync/<name>", view), path("async/<name>", async_view)]
+def catching_view(request, name):
+    Entry.objects.exists()
+    if "entry" in request.GET:
+        add(int(request.GET["entry"]))
+    with suppress(StaleTokenError), fenced(fence_of(request)):
+        pass
+    return HttpResponse(status=202)
 
 
-@pytest.mark.parametrize("kind", ["sync", "async"])
-@pytest.mark.parametrize("server", ["wsgi", "asgi"])
-@override_settings(
+urlpatterns = [
+    path("sync/<name>", view),
+    path("async/<name>", async_view),
+    path("catching/<name>", catching_view),
+]
+with_middleware = override_settings(
     ROOT_URLCONF=__name__,
     MIDDLEWARE=["fencepost.guard.django.FencingMiddleware"],
     FENCING_MIDDLEWARE={"resource_of": f"{__name__}.resource_of"},
 )
+
+
+@with_middleware
+def test_request_fails_if_a_caught_refusal_has_undone_its_writes(db):
+    db.deposit(fence(5))
+    connection.settings_dict["ATOMIC_REQUESTS"] = True
+    client = Client(raise_request_exception=False, headers=fence(4).headers())
+    assert client.put("/catching/r").status_code == 202
+    assert client.put("/catching/r?entry=1").status_code == 500
+    assert db.entries() == []
+
+
+@pytest.mark.parametrize("kind", ["sync", "async"])
+@pytest.mark.parametrize("server", ["wsgi", "asgi"])
+@with_middleware
 def test_middleware_answers_and_rolls_back(db, kind, server):
     def put(entry, fence):
         send = Client().put if server == "wsgi" else async_to_sync(AsyncClient().put)

@@ -2,12 +2,14 @@
 
 import copy
 import datetime
+import json
 import pickle
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from decimal import Decimal
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from django.apps import apps
@@ -20,7 +22,7 @@ from models import Account
 from support import Database, example, fence, only
 
 from fencepost.guard import TransactionError
-from fencepost.guard.django import fenced, raise_mark
+from fencepost.guard.django import _loads, fenced, raise_mark
 
 pytestmark = pytest.mark.usefixtures("django_databases")
 
@@ -145,7 +147,8 @@ def test_only_an_outdated_instance_is_refused(db: Database, source: str, is_outd
     account = SOURCES[source]()
     if is_outdated:
         db.deposit(fence(5))
-        with pytest.raises(TransactionError, match=r"`balance`.*its form$"), fenced(fence(6)):
+        advice = r"`balance`.*own bulk update.*recomputed value.*reload.*`QuerySet.update`$"
+        with pytest.raises(TransactionError, match=advice), fenced(fence(6)):
             deposit(account)
     else:
         with fenced(fence(6)):
@@ -198,20 +201,58 @@ def test_instance_from_before_an_inner_lock_is_refused(db: Database) -> None:
             deposit(account)
 
 
-@only("sqlite")
+@only("postgresql")
 @pytest.mark.parametrize("queries", [0, 1, 100])
+@pytest.mark.parametrize("source", ["all", "raw", "own from_db"])
 def test_row_that_an_iterator_has_fetched_before_the_fence_is_refused(
-    db: Database, queries: int
+    db: Database, queries: int, source: str
 ) -> None:
-    accounts = Account.objects.order_by("-id").iterator()
+    kind = Overriding if source == "own from_db" else Account
+    query = kind.objects.order_by("-id")
+    accounts = (kind.objects.raw(str(query.query)) if source == "raw" else query).iterator()
     next(accounts)
     db.deposit(fence(5))
     with fenced(fence(6)):
         for _ in range(queries):
-            load()
+            kind.objects.get(pk=1)
         with pytest.raises(TransactionError, match="newer value"):
             deposit(*accounts)
-    assert len(vars(Account._meta)["fencepost_plans"]) < 50
+
+
+@only("sqlite")
+def test_finished_and_abandoned_queries_leave_nothing_behind() -> None:
+    load()
+    before = len(_loads._loads)
+    for _ in range(10):
+        load()
+        next(Account.objects.iterator())
+    assert len(_loads._loads) == before
+
+
+@only("sqlite")
+@pytest.mark.usefixtures("profiles")
+@pytest.mark.parametrize("is_outdated", [False, True])
+@pytest.mark.parametrize("source", ["loaded", "created", "deferred"])
+def test_parent_of_a_child_is_checked_like_the_child(source: str, is_outdated: bool) -> None:
+    child = Child.objects.create()
+    if source != "created":
+        child = Child.objects.defer(*["count"] * (source == "deferred")).get()
+    early = child.profile_ptr if source == "deferred" else None
+    Profile.objects.update(count=10 * is_outdated)
+    refusal = pytest.raises(TransactionError, match="`count`")
+    with refusal if is_outdated else nullcontext(), fenced(fence(5)):
+        parent = early or child.profile_ptr
+        parent.count += 1
+        parent.save()
+    assert Profile.objects.get().count == (10 if is_outdated else 1)
+
+
+@only("sqlite")
+@pytest.mark.usefixtures("profiles")
+def test_parent_of_a_child_from_inside_the_block_costs_no_query() -> None:
+    Child.objects.create()
+    with fenced(fence(5)):
+        assert selects(Child.objects.get().profile_ptr.save) == 0
 
 
 @only("sqlite")
@@ -611,6 +652,73 @@ def test_value_without_a_comparison_is_compared_as_the_database_gets_it() -> Non
     Embedding.objects.update(vector=Vector("34"))
     with pytest.raises(TransactionError, match="`vector`"), fenced(fence(6)):
         embedding.save()
+
+
+class DocumentField(models.TextField):
+    def from_db_value(self, value: str, *_: object) -> Any:
+        return json.loads(value)
+
+    def get_prep_value(self, value: Any) -> str:
+        return json.dumps(value)
+
+
+Order = model(
+    "Order",
+    fields={
+        "custom": DocumentField(),
+        "plain": models.JSONField(),
+        "previous": models.ForeignKey("self", models.CASCADE, null=True),
+    },
+)
+ORDERS: dict[str, Callable[[Any], Any]] = {
+    "saved": lambda order: order.save() or order,
+    "bulk_create": lambda order: Order.objects.bulk_create([order])[0],
+    "loaded": lambda order: order.save() or Order.objects.get(),
+    "pickled": lambda order: pickle.loads(pickle.dumps(ORDERS["loaded"](order))),
+    # The row has each field twice.
+    "joined": lambda order: order.save() or Order.objects.select_related("previous").get(),
+}
+
+
+@pytest.mark.parametrize("source", ORDERS)
+@pytest.mark.parametrize("name", ["custom", "plain"])
+def test_nested_change_in_a_document_is_told_from_that_of_another_writer(
+    source: str, name: str
+) -> None:
+    with connection.schema_editor() as editor:
+        editor.create_model(Order)
+    order = ORDERS[source](Order(id=1, previous_id=1, custom=[{"n": 0}], plain=[{"n": 0}]))
+    lines = getattr(order, name)
+    lines[0]["n"] += 1
+    Order.objects.update(**{name: [{"n": 1}]})  # Another writer has made the same increment.
+    with pytest.raises(TransactionError, match=f"`{name}`"), fenced(fence(5)):
+        order.save()
+    Order.objects.update(**{name: [{"n": 0}]})
+    with fenced(fence(6)):
+        order.save()
+    assert Order.objects.values_list(name).get() == ([{"n": 1}],)
+    assert b"fencepost." not in pickle.dumps(order)
+
+
+@only("sqlite")
+def test_documents_are_decoded_and_encoded_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    with connection.schema_editor() as editor:
+        editor.create_model(Order)
+    order = Order(id=1, custom=0, plain=[{"n": 0}])
+    calls = Mock(loads=Mock(wraps=json.loads), dumps=Mock(wraps=json.dumps))
+    monkeypatch.setattr(json, "loads", calls.loads)
+    monkeypatch.setattr(json, "dumps", calls.dumps)
+    Order.objects.bulk_create([order])
+    order.save()
+    assert calls.dumps.call_count == 4
+
+    class Lines(list[object]):
+        def __deepcopy__(self, _: object) -> None:
+            pytest.fail("the column's text is enough")
+
+    calls.loads.return_value = Lines()
+    Order.objects.get()
+    assert calls.loads.call_count == 2
 
 
 Lists = model(

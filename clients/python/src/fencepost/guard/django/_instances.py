@@ -5,36 +5,26 @@ with what the instance has last read or written, as in optimistic concurrency co
 one query, unless the instance has seen all the written fields since the last mark was raised.
 """
 
-from collections.abc import Callable, Collection, Iterable, Sequence
-from functools import wraps
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 from weakref import ref
 
-from django.apps import apps
 from django.db import connections, models, router
 from django.db.models import signals
-from django.db.models.query import RelatedPopulator
 from django.db.models.query_utils import DeferredAttribute
 
 from .._errors import TransactionError
 from .._replicas import is_replica
 from ._columns import is_set_by_database, is_set_by_field, is_stored_as
-from ._outcomes import outcome_of_write
+from ._commits import status_of_write
+from ._hooks import Method, wrap
 from ._own_writes import is_own_write, is_write_of_lease, recording_updates
 from ._reads import is_fenced
-from ._seen import (
-    Seen,
-    fields_named,
-    is_expression,
-    is_loaded_in,
-    periods,
-    planning_relations,
-    remember,
-    remembering_loads,
-    remembering_texts,
-    seen_by,
-    value_of,
-)
+from ._seen import Version, columns_of, current, is_expression, is_only_from, remember, versions_of
+from ._snapshots import expect_json, take_json_texts, value_of
+
+# By field, the versions that an instance has seen.
+type _Seen = dict[Any, list[Version]]
 
 # Databases limit the parameters of a statement.
 _BATCH_ROWS = 400
@@ -43,51 +33,33 @@ _BATCH_ROWS = 400
 def install() -> None:
     """Adds the hooks. Django has no signal for a refresh or a bulk operation."""
     signals.pre_save.connect(_before_save)
-    signals.class_prepared.connect(_watch_loads)
-    for app_models in [*apps.all_models.values()]:
-        for model in [*app_models.values()]:
-            _watch_loads(model)
-    wrappers: list[tuple[object, str, Callable[[Any], Any]]] = [
-        (signals.post_save, "send", _send_post_save),
-        (models.Model, "refresh_from_db", _refresh_from_db),
-        (models.JSONField, "from_db_value", remembering_texts),
-        (models.QuerySet, "bulk_create", _bulk_create),
-        (models.QuerySet, "bulk_update", _bulk_update),
-        (models.QuerySet, "update", recording_updates),
-        (RelatedPopulator, "__init__", planning_relations),
-        (DeferredAttribute, "fetch_many", _fetch_many),  # Since Django 6.1.
-    ]
-    for owner, name, wrap in wrappers:
-        if method := getattr(owner, name, None):
-            setattr(owner, name, wraps(method)(wrap(method)))
-
-
-def _watch_loads(sender: Any, **_: object) -> None:
-    """Wraps the model's `from_db`, which need not call that of its base."""
-    owner = next(base for base in sender.__mro__ if "from_db" in vars(base))
-    method = vars(owner)["from_db"]
-    if isinstance(method, classmethod) and not hasattr(method, "remembers_loads"):
-        owner.from_db = wrapper = classmethod(remembering_loads(method.__func__))
-        vars(wrapper)["remembers_loads"] = True
+    wrap(signals.post_save, "send", _send_post_save)
+    wrap(models.Model, "refresh_from_db", _refresh_from_db)
+    wrap(models.QuerySet, "bulk_create", _bulk_create)
+    wrap(models.QuerySet, "bulk_update", _bulk_update)
+    wrap(models.QuerySet, "update", recording_updates)
+    if hasattr(DeferredAttribute, "fetch_many"):  # Since Django 6.1.
+        wrap(DeferredAttribute, "fetch_many", _fetch_many)
 
 
 def _before_save(instance: Any, using: str, update_fields: Any, raw: bool, **_: object) -> None:
     _check([instance], update_fields, using, may_insert=not update_fields, runs_pre_save=not raw)
+    _expect_write(instance, [instance])
 
 
-def _send_post_save(send: Callable[..., Any]) -> Callable[..., Any]:
+def _send_post_save(send: Method) -> Method:
     """Records a save before any receiver can change the instance, save it again, or fail."""
 
     def wrapper(sender: Any, **named: Any) -> Any:
         if named.get("using") and "instance" in named:  # Applications also send this signal.
             _remember_write([named["instance"]], named.get("update_fields"), named["using"])
-            periods.saved = ref(named["instance"])
+            current.last_saved = ref(named["instance"])
         return send(sender, **named)
 
     return wrapper
 
 
-def _refresh_from_db(method: Callable[..., None]) -> Callable[..., None]:
+def _refresh_from_db(method: Method) -> Method:
     def wrapper(self: Any, using: Any = None, fields: Any = None, *rest: Any, **more: Any) -> None:
         names = None if fields is None else [*fields]
         method(self, using, names, *rest, **more)
@@ -96,7 +68,7 @@ def _refresh_from_db(method: Callable[..., None]) -> Callable[..., None]:
             listed, are_deferred = source.all().query.deferred_loading
             names = [
                 field.name
-                for field in fields_named(self, names)
+                for field in columns_of(self, names).fields
                 if (field.name in listed or field.attname in listed) != are_deferred
             ]
         remember([self], names, self._state.db)
@@ -104,7 +76,7 @@ def _refresh_from_db(method: Callable[..., None]) -> Callable[..., None]:
     return wrapper
 
 
-def _fetch_many(method: Callable[..., None]) -> Callable[..., None]:
+def _fetch_many(method: Method) -> Method:
     def wrapper(self: Any, instances: Sequence[Any]) -> None:
         name = self.field.attname
         lacking = [instance for instance in instances if name not in vars(instance)]
@@ -115,12 +87,13 @@ def _fetch_many(method: Callable[..., None]) -> Callable[..., None]:
     return wrapper
 
 
-def _bulk_create(method: Callable[..., Any]) -> Callable[..., Any]:
+def _bulk_create(method: Method) -> Method:
     def wrapper(self: Any, objs: Iterable[Any], *rest: Any, **more: Any) -> Any:
         instances, alias = [*(objs or ())], _writer_of(self)
         if more.get("update_conflicts"):
             more["update_fields"] = [*(more.get("update_fields") or ())]
             _check(instances, more["update_fields"], alias, may_insert=True)
+        _expect_write(self.model, instances)
         result = method(self, instances, *rest, **more)
         # After a conflict, the row keeps some or all of its values.
         if more.get("update_conflicts"):
@@ -132,10 +105,11 @@ def _bulk_create(method: Callable[..., Any]) -> Callable[..., Any]:
     return wrapper
 
 
-def _bulk_update(method: Callable[..., int]) -> Callable[..., int]:
-    def wrapper(self: Any, objs: Iterable[Any], fields: Any, *rest: Any, **more: Any) -> int:
+def _bulk_update(method: Method) -> Method:
+    def wrapper(self: Any, objs: Iterable[Any], fields: Any, *rest: Any, **more: Any) -> Any:
         instances, names, alias = [*objs], [*(fields or ())], _writer_of(self)
         deleted = {*map(id, _check(instances, names, alias, may_insert=False))}
+        _expect_write(self.model, instances)
         count = method(self, instances, names, *rest, **more)
         _remember_write([each for each in instances if id(each) not in deleted], names, alias)
         return count
@@ -147,11 +121,20 @@ def _writer_of(queryset: Any) -> str:
     return str(queryset._db or router.db_for_write(queryset.model, **queryset._hints))
 
 
+def _expect_write(model: Any, instances: list[Any]) -> None:
+    columns = columns_of(model)
+    if columns.json:
+        names = [columns.names[index] for index in columns.json]
+        expect_json(each.__dict__.get(name) for each in instances for name in names)
+
+
 def _remember_write(instances: list[Any], names: Collection[str] | None, alias: str) -> None:
+    texts = take_json_texts()
     if not instances:  # There may be no connection.
         return
-    is_fenced_write = alias in periods.latest and is_fenced(alias)  # The first test is faster.
-    remember(instances, names, alias, outcome_of_write(alias), is_fenced_write=is_fenced_write)
+    is_fenced_write = alias in current.sections and is_fenced(alias)  # The first test is faster.
+    status = status_of_write(alias)
+    remember(instances, names, alias, status, texts=texts, is_fenced_write=is_fenced_write)
 
 
 def _check(
@@ -163,10 +146,10 @@ def _check(
     runs_pre_save: bool = False,
 ) -> list[Any]:
     """Refuses outdated instances, and returns those that it has found to have no row."""
-    period = periods.latest.get(alias)
-    instances = [each for each in instances if period and not is_loaded_in(each, period)]
-    if not instances or not is_fenced(alias):
+    section = current.sections.get(alias)
+    if section is None or not is_fenced(alias):
         return []
+    instances = [each for each in instances if not is_only_from(each, section)]
     old = [(each, seen) for each in instances if (seen := _old_fields(each, names, alias))]
     deleted = []
     for model in {each._meta.model for each, _ in old}:
@@ -191,22 +174,24 @@ def _check(
     return deleted
 
 
-def _old_fields(instance: Any, names: Collection[str] | None, alias: str) -> dict[Any, Seen]:
+def _old_fields(instance: Any, names: Collection[str] | None, alias: str) -> _Seen:
     """Returns the fields to be written that the instance has last seen before the mark."""
-    seen, period, keys = seen_by(instance), periods.latest[alias], _key_fields(instance)
+    seen, section, keys = versions_of(instance), current.sections[alias], _key_fields(instance)
     if instance._state.adding or instance.pk is None:
         return {}
     # With another key, the instance is a copy that gets a new row.
     if any(
-        key.attname in seen and seen[key.attname][0][0] != vars(instance).get(key.attname)
+        key.attname in seen
+        and value_of(seen[key.attname][0]["snapshot"], key, instance)
+        != vars(instance).get(key.attname)
         for key in keys
     ):
         return {}
     return {
         field: seen[field.attname]
-        for field in fields_named(instance, names)
+        for field in columns_of(instance, names).fields
         if field.attname in seen
-        and seen[field.attname][0][1] is not period
+        and seen[field.attname][0]["access"]["section"] is not section
         and field not in keys
         and not getattr(field, "auto_now", False)
         and not getattr(field, "generated", False)
@@ -224,18 +209,19 @@ def _key(model: Any, values: dict[str, Any]) -> tuple[object, ...]:
 
 
 def _compare(
-    instance: Any, old: dict[Any, Seen], row: dict[str, Any], alias: str, runs_pre_save: bool
+    instance: Any, old: _Seen, row: dict[str, Any], alias: str, runs_pre_save: bool
 ) -> None:
     model = instance._meta.model
     for field, seen in old.items():
         value, stored = vars(instance)[field.attname], row[field.attname]
-        known = [value_of(field, snapshot) for snapshot, _, _ in seen]
+        known = [value_of(version["snapshot"], field, instance) for version in seen]
         if any(is_stored_as(field, each, stored, alias) for each in known):
             continue
         is_changed = not is_stored_as(field, value, known[0], alias)
+        section = seen[0]["access"]["section"]
         if (
             is_own_write(field, instance, stored, alias, is_changed)
-            or (is_changed and is_write_of_lease(field, value, stored, seen[0][1], alias))
+            or (is_changed and is_write_of_lease(field, value, stored, section, alias))
             # A related manager's `add` writes the foreign key without a signal.
             or (field.is_relation and is_stored_as(field, value, stored, alias))
             or (runs_pre_save and is_set_by_field(field, instance))
@@ -248,8 +234,9 @@ def _compare(
             raise TransactionError(
                 f"saving {model.__name__} {instance.pk!r} would overwrite a newer value of"
                 f" `{field.name}`, which has changed since the instance last read or wrote it;"
-                " load the instance after the mark is raised, and only then change it or validate"
-                f" its form{alternative}"
+                " the block's own bulk update also counts as a change, and a recomputed value"
+                " looks like an outdated one; reload the instance in the block before you change"
+                f" it or validate its form, or write with `QuerySet.update`{alternative}"
             )
 
 

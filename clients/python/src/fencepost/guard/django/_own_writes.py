@@ -10,9 +10,9 @@ from django.db.models.expressions import Col, CombinedExpression
 from django.db.models.lookups import Exact, In
 
 from ._columns import is_stored_as
-from ._outcomes import outcome_of_write
+from ._commits import status_of_write
 from ._reads import is_fenced
-from ._seen import Period, is_expression, key_of, periods, remember
+from ._seen import OwnWrite, Section, current, is_expression, key_of, remember
 
 # A program usually assigns these, whereas it computes a number or a collection from the old one.
 _ASSIGNED = (str, bool, date, time, UUID, type(None))
@@ -20,22 +20,26 @@ _ASSIGNED = (str, bool, date, time, UUID, type(None))
 
 def is_own_write(field: Any, instance: Any, stored: Any, alias: str, is_changed: bool) -> bool:
     """Returns whether the transaction has set the column, and the instance may write it again."""
-    value, outcome = periods.writes[alias].get((field, key_of(instance)), (None, None))
-    if outcome is None or outcome.is_committed is False:
+    write = current.own_writes[alias].get((field, key_of(instance)))
+    if write is None or write.status["is_committed"] is False:
         return False
     # The program may have repeated its write in the instance.
     return is_stored_as(field, vars(instance)[field.attname], stored, alias) or (
         is_changed
         and (field.is_relation or isinstance(stored, _ASSIGNED))
-        and is_stored_as(field, value, stored, alias)
+        and is_stored_as(field, write.value, stored, alias)
     )
 
 
-def is_write_of_lease(field: Any, value: Any, stored: Any, then: Period | None, alias: str) -> bool:
+def is_write_of_lease(
+    field: Any, value: Any, stored: Any, then: Section | None, alias: str
+) -> bool:
     """Returns whether only this holder has written since `then`, and `value` may replace that."""
     return (
-        hasattr(then, "is_committed")
-        and vars(then)["tokens"] == getattr(periods.latest[alias], "tokens", None)
+        then is not None
+        and then.get("is_committed", False)
+        and then["alias"] == alias
+        and then["tokens"] == current.sections[alias].get("tokens")
         # An equal number may be the result of two increments.
         and (isinstance(stored, str) or not is_stored_as(field, value, stored, alias))
     )
@@ -46,17 +50,19 @@ def recording_updates(update: Callable[..., int]) -> Callable[..., int]:
 
     def wrapper(self: Any, /, **values: Any) -> int:
         count = update(self, **values)
-        if count == 1 and (saved := periods.saved()) is not None:
+        if count == 1 and (saved := current.last_saved()) is not None:
             _remember_mirrored(saved, self, values)
-        if count and periods.latest and (alias := self.db) in periods.latest and is_fenced(alias):
-            keys, outcome = _keys_of(self.query, count), outcome_of_write(alias)
+        sections = current.sections
+        if count and sections and (alias := self.db) in sections and is_fenced(alias):
+            keys, status = _keys_of(self.query, count), status_of_write(alias)
             for name, value in values.items():
                 field = self.model._meta.get_field(name)
                 if isinstance(value, models.Model) and field.is_relation:
                     value = getattr(value, field.target_field.attname)
                 # Other expressions, as those of `bulk_update`, may have kept the column's value.
                 if isinstance(value, CombinedExpression) or not is_expression(value):
-                    periods.writes[alias] |= {(field, key): (value, outcome) for key in keys}
+                    write = OwnWrite(value, status)
+                    current.own_writes[alias] |= {(field, key): write for key in keys}
         return count
 
     return wrapper
@@ -75,7 +81,7 @@ def _remember_mirrored(instance: Any, queryset: Any, values: dict[str, Any]) -> 
         and (alias := queryset.db) == instance._state.db
         and key_of(instance) in _keys_of(queryset.query, 1)
     ):
-        remember([instance], names, alias, outcome_of_write(alias))
+        remember([instance], names, alias, status_of_write(alias))
 
 
 def _keys_of(query: Any, count: int) -> Collection[object]:

@@ -16,7 +16,7 @@ from asgiref.sync import sync_to_async
 from django.contrib.auth.hashers import get_hasher, identify_hasher
 from django.db import DatabaseError, connections, router, transaction
 
-from ._outcomes import outcome_of_write
+from ._commits import status_of_write
 from ._seen import remember
 from ._transaction import _savepoint
 
@@ -126,7 +126,7 @@ def _replace_hash(model: Any, user: Any, checked: str, alias: str) -> None:
     with transaction.atomic(alias), connections[alias].cursor() as cursor:
         cursor.execute("SELECT fencepost_allow_unfenced()")
         if unchanged.update(password=user.password):
-            remember([user], ["password"], alias, outcome_of_write(alias))
+            remember([user], ["password"], alias, status_of_write(alias))
         else:
             user.password = checked
         cursor.execute("SELECT fencepost_end_unfenced()")

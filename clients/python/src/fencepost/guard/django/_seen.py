@@ -1,277 +1,241 @@
 """Records the values that each instance has last read or written, and under which fence.
 
-Every row that the application loads passes through here, so a load only keeps the values that
-`from_db` gets. The record is part of `_state`, and follows copies and pickles of its instance. It
-has only standard types, because a process without the guard may read the same cache.
+The record is part of `_state`, so it follows copies and pickles of its instance. A process without
+the guard may read the same cache, so all its types are `TypedDict`s, which pickle as plain dicts.
+
+Every row that the application loads or writes gets a record, and few are ever read. So the latest
+access is stored as a whole, and only `versions_of` takes it apart. `_state` has these attributes:
+
+    fencepost_access: the `Access` of the latest load or write.
+    fencepost_values: the snapshot of each of its fields, or `_UNKNOWN`.
+    fencepost_earlier: if they still matter, the `Versions` from before that access.
+
+Copies share these objects, so they are replaced, and never changed.
 """
 
-import json
-import sys
 import threading
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
-from copy import deepcopy
-from datetime import date, datetime
-from decimal import Decimal
-from functools import wraps
-from operator import itemgetter
-from types import SimpleNamespace
-from typing import Any
-from uuid import UUID
+from dataclasses import dataclass
+from typing import Any, NamedTuple, NotRequired, TypedDict
 
-import django
-from django.db.models import DEFERRED, JSONField
-from django.db.models.fields.files import FieldFile
+from ._commits import COMMITTED, CommitStatus
+from ._snapshots import (
+    SCALARS,
+    JsonTexts,
+    copy_of,
+    is_json,
+    is_mutable,
+    json_snapshot_of,
+    snapshot_of,
+    value_of,
+)
 
-from ._outcomes import COMMITTED, Outcome
-
-# Other fields return immutable values, unless they have `from_db_value`.
-_MUTABLE_FIELDS = ("ArrayField", "BinaryField", "HStoreField")
-_SCALARS = frozenset([str, int, float, bool, bytes, type(None), date, datetime, Decimal, UUID])
-# Up to this version, `Model.from_db` and `JSONField.from_db_value` do no more than their wrappers.
-_KNOWN_VERSION = (6, 1)
 # An instance remembers this many uncommitted writes of a column, in different savepoints.
 _MAX_WRITES = 8
-# How many queries of a model may end before their plans are dropped.
-_PLANS_PER_SWEEP = 16
-
-# The part of a transaction from one raised mark to the next. If a block has begun the transaction,
-# its period has the attribute `tokens`, and after the commit also `is_committed`.
-Period = SimpleNamespace
+# Stands for a value that is deferred, or the result of an expression. It survives a pickle.
+_UNKNOWN = ...
+_NEED_NO_COPY = SCALARS | {type(_UNKNOWN)}
 
 
-class _Periods(threading.local):
+class Section(TypedDict):
+    """The statements of one connection from one raised mark to the next. Compare it with `is`."""
+
+    # These exist only if a block has begun the transaction. `is_committed` appears at its commit.
+    alias: NotRequired[str]
+    tokens: NotRequired[Sequence[object]]
+    is_committed: NotRequired[bool]
+
+
+class Access(TypedDict):
+    """One query or write. All its instances share this record."""
+
+    # The `attname` of each field.
+    names: Sequence[str]
+    # None before the thread's first fence.
+    section: Section | None
+    # A load counts as committed.
+    status: CommitStatus
+
+
+class Version(TypedDict):
+    """A value that an instance has read from a column, or written to it."""
+
+    snapshot: Any
+    access: Access
+
+
+# By `attname`, what each column may hold if no other writer has changed it, newest first.
+type Versions = dict[str, list[Version]]
+
+
+class OwnWrite(NamedTuple):
+    """A value that the current section has written to a column, through any instance or query."""
+
+    value: Any
+    status: CommitStatus
+
+
+class _Thread(threading.local):
     """Like Django's connections, this belongs to one thread. asgiref's `Local` is much slower."""
 
     def __init__(self) -> None:
-        self.latest: dict[str, Period] = {}
-        # The values that the latest period has written, by field and primary key.
-        self.writes: dict[str, dict[tuple[Any, object], tuple[Any, Outcome]]] = {}
-        # The instance of the latest `save`.
-        self.saved: Callable[[], Any] = lambda: None
-
-    def begin(self, alias: str) -> None:
-        self.latest[alias], self.writes[alias] = Period(), {}
+        # By alias.
+        self.sections: dict[str, Section] = {}
+        # By alias, and then by field and primary key.
+        self.own_writes: dict[str, dict[tuple[Any, object], OwnWrite]] = {}
+        # A weak reference to the instance of the latest `save`.
+        self.last_saved: Callable[[], Any] = lambda: None
 
 
-periods = _Periods()
+current = _Thread()
 
 
-# What a column may hold if no other writer has changed it, newest first. Each entry has a snapshot
-# of a value, the period in which the instance has read or written it, and the outcome of the write.
-Seen = Sequence[tuple[Any, Period | None, Outcome]]
+def begin_section(alias: str) -> None:
+    current.sections[alias], current.own_writes[alias] = {}, {}
 
 
-def seen_by(instance: Any) -> dict[str, Seen]:
-    """Returns a copy of the record, by the `attname` of each field, without undone writes."""
-    record = getattr(instance._state, "fencepost_seen", {})
-    if type(record) is dict:
-        return {name: left for name, seen in record.items() if (left := _possible(seen))}
-    names, period = instance._state.fencepost_query
-    return {name: [(value, period, COMMITTED)] for name, value in zip(names, record, strict=False)}
+@dataclass(frozen=True, slots=True)
+class Columns:
+    """Some of a model's concrete fields, in their order, and the positions of the special ones."""
+
+    fields: Sequence[Any]
+    names: Sequence[str]
+    mutable: Sequence[int]
+    json: Sequence[int]
+
+    @staticmethod
+    def of(fields: Sequence[Any]) -> Columns:
+        return Columns(
+            fields,
+            names=[field.attname for field in fields],
+            mutable=[index for index, field in enumerate(fields) if is_mutable(field)],
+            json=[index for index, field in enumerate(fields) if is_json(field)],
+        )
 
 
-def _possible(seen: Seen) -> Seen:
+def columns_of(model: Any, names: Collection[str] | None = None) -> Columns:
+    """Returns the fields of a model or an instance that have these names, or all."""
+    meta = model._meta
+    columns: Columns | None = vars(meta).get("fencepost_columns")
+    if columns is None or columns.fields is not meta.concrete_fields:  # A model can gain fields.
+        columns = meta.fencepost_columns = Columns.of(meta.concrete_fields)
+    if names is None or names == columns.names:
+        return columns
+    return Columns.of([f for f in columns.fields if f.name in names or f.attname in names])
+
+
+def versions_of(instance: Any) -> Versions:
+    """Returns what the instance has seen, without the writes that were rolled back."""
+    state = instance._state
+    if (access := getattr(state, "fencepost_access", None)) is None:
+        return {}
+    latest = dict(zip(access["names"], state.fencepost_values, strict=False))
+    versions: Versions = {
+        name: [{"snapshot": snapshot, "access": access}]
+        for name, snapshot in latest.items()
+        if snapshot is not _UNKNOWN
+    }
+    if not (earlier := getattr(state, "fencepost_earlier", None)):
+        return {} if access["status"]["is_committed"] is False else versions
+    for name, older in earlier.items():
+        if name not in latest:
+            versions[name] = older
+        elif name in versions:
+            # Writes with the same status commit together, so only the last one can be stored.
+            versions[name] += (
+                older[1:] if older[0]["access"]["status"] is access["status"] else older
+            )
+            del versions[name][_MAX_WRITES:-1]
+    return {name: left for name, each in versions.items() if (left := _possible(each))}
+
+
+def _possible(versions: list[Version]) -> list[Version]:
     left = []
-    for entry in seen:
-        if entry[2].is_committed is not False:
-            left.append(entry)
-        if entry[2].is_committed:
+    for version in versions:
+        is_committed = version["access"]["status"]["is_committed"]
+        if is_committed is not False:
+            left.append(version)
+        if is_committed:
             break
     return left
 
 
-def is_loaded_in(instance: Any, period: Period) -> bool:
-    """Returns whether the instance was loaded in this period, and not written or refreshed."""
+def is_only_from(instance: Any, section: Section) -> bool:
+    """Returns whether one access in this section has given the instance all that it has seen."""
     state = instance._state
-    return type(getattr(state, "fencepost_seen", {})) is not dict and (
-        state.fencepost_query[1] is period
+    access = getattr(state, "fencepost_access", None)
+    return bool(
+        access and access["section"] is section and not getattr(state, "fencepost_earlier", None)
     )
+
+
+def share_record(source: Any, target: Any) -> None:
+    """Lets an instance without a record have seen what the source of its values has seen."""
+    if not hasattr(target._state, "fencepost_access"):
+        for name in "fencepost_access", "fencepost_values", "fencepost_earlier":
+            if hasattr(source._state, name):
+                setattr(target._state, name, getattr(source._state, name))
 
 
 def remember(
     instances: Sequence[Any],
     names: Collection[str] | None,
     alias: str,
-    outcome: Outcome = COMMITTED,
+    status: CommitStatus = COMMITTED,
     *,
+    texts: JsonTexts | None = None,
     is_fenced_write: bool = False,
 ) -> None:
     """Records that the rows in `alias` have the instances' values of these fields, or of all."""
-    period, meta, columns = periods.latest.get(alias), None, []
+    needs_earlier = is_fenced_write or names is not None or status is not COMMITTED
+    section, meta = current.sections.get(alias), None
     for instance in instances:
         if instance._meta is not meta:
-            meta = instance._meta
-            columns = [(f.attname, f, _is_json(f)) for f in fields_named(instance, names)]
-        seen, values = seen_by(instance), instance.__dict__
-        for name, field, is_json in columns:
-            value = values.get(name, DEFERRED)
-            if is_json or type(value) not in _SCALARS:
-                if value is DEFERRED or is_expression(value):  # The instance lacks the result.
-                    seen.pop(name, None)
-                    continue
-                value = _snapshot(field, value)
+            meta, columns = instance._meta, columns_of(instance, names)
+            access: Access = {"names": columns.names, "section": section, "status": status}
+        state, attributes = instance._state, instance.__dict__
+        values = [attributes.get(name, _UNKNOWN) for name in columns.names]
+        if hasattr(state, "fencepost_access"):
+            state.fencepost_earlier = versions_of(instance) if needs_earlier else {}
+            if is_fenced_write:
+                _record_own_writes(instance, columns, state.fencepost_earlier, alias, status)
+        if columns.json or not _NEED_NO_COPY.issuperset(map(type, values)):
+            _replace_with_snapshots(values, columns, texts or {})
+        state.fencepost_access, state.fencepost_values = access, values
+
+
+def _replace_with_snapshots(values: list[Any], columns: Columns, texts: JsonTexts) -> None:
+    for index, value in enumerate(values):
+        # An encoder may also turn a scalar into another value, such as a date into its text.
+        is_encoded = index in columns.json and value is not None and value is not _UNKNOWN
+        if not is_encoded and type(value) in _NEED_NO_COPY:
+            continue
+        if is_expression(value):
+            values[index] = _UNKNOWN
+        elif is_encoded:
+            values[index] = json_snapshot_of(value, columns.fields[index], texts)
+        else:
+            values[index] = snapshot_of(value) if index in columns.mutable else copy_of(value)
+
+
+def _record_own_writes(
+    instance: Any, columns: Columns, earlier: Versions, alias: str, status: CommitStatus
+) -> None:
+    for index, field in enumerate(columns.fields):
+        value = vars(instance).get(field.attname, _UNKNOWN)
+        if (
+            type(value) in SCALARS
+            and index not in columns.json
+            and field.attname in earlier
             # An unchanged field may have the value of another holder.
-            elif is_fenced_write and name in seen and value != seen[name][0][0]:
-                periods.writes[alias][field, key_of(instance)] = value, outcome
-            entries = [(value, period, outcome)]
-            if outcome is not COMMITTED and (earlier := seen.get(name)):
-                entries += earlier[1:] if earlier[0][2] is outcome else earlier
-                del entries[_MAX_WRITES:-1]
-            seen[name] = entries
-        instance._state.fencepost_seen = seen
+            and value != value_of(earlier[field.attname][0]["snapshot"], field, instance)
+        ):
+            current.own_writes[alias][field, key_of(instance)] = OwnWrite(value, status)
 
 
 def key_of(instance: Any) -> object:
     return instance._meta.pk.get_prep_value(instance.pk)
 
 
-def fields_named(instance: Any, names: Collection[str] | None) -> list[Any]:
-    fields = instance._meta.concrete_fields
-    return [f for f in fields if names is None or f.name in names or f.attname in names]
-
-
 def is_expression(value: object) -> bool:
     return hasattr(value, "resolve_expression")
-
-
-def _is_known(function: object) -> bool:
-    """Returns whether a function is Django's own, in a version whose code we have read."""
-    module: str = getattr(function, "__globals__", {}).get("__name__", "")
-    return module.startswith("django.db.models.") and django.VERSION[:2] <= _KNOWN_VERSION
-
-
-def remembering_loads(from_db: Callable[..., Any]) -> Callable[..., Any]:
-    """Wraps the function of the class method `from_db`."""
-    is_known = _is_known(from_db)
-
-    @wraps(from_db)
-    def load(cls: Any, db: str, field_names: Any, values: Any, **options: Any) -> Any:
-        try:
-            names, query, spread, mutable = cls._meta.fencepost_plan
-        except AttributeError:
-            names = cls  # This is no list of names.
-        if names is not field_names:  # All rows of a query have the same list.
-            names, query, spread, mutable = cls._meta.fencepost_plan = _plan(cls, db, field_names)
-        # A second call would cost a tenth of the time for a small row.
-        if is_known and len(values) == len(query[0]):
-            instance = cls(*spread((*values, DEFERRED))) if spread else cls(*values)
-            state = instance._state
-            state.adding, state.db = False, db
-            if options and options["fetch_mode"] is not None:
-                state.fetch_mode = options["fetch_mode"]
-        else:
-            instance = from_db(cls, db, field_names, values, **options)
-            state = instance._state
-        if mutable:
-            values = [*values]
-            for index, field, last in mutable:
-                value, text = last[0]
-                if value is values[index]:
-                    values[index] = text
-                else:
-                    values[index] = _snapshot(field, values[index])
-        state.fencepost_query, state.fencepost_seen = query, values
-        return instance
-
-    return load
-
-
-def planning_relations(init: Callable[..., None]) -> Callable[..., None]:
-    """Wraps the constructor of `RelatedPopulator`. Its first instance may come much later."""
-
-    def wrapper(self: Any, *arguments: Any, **options: Any) -> None:
-        init(self, *arguments, **options)
-        _plan(self.model_cls, self.db, self.init_list)
-
-    return wrapper
-
-
-def _plan(model: Any, alias: str, names: Any) -> tuple[Any, ...]:
-    """Returns what `load` needs for each row of a query.
-
-    An iterator may yield rows long after it has fetched them, so a plan and its period last as
-    long as the query refers to its list of names. A list has no weak references.
-    """
-    plans: dict[int, tuple[Any, ...]] = vars(model._meta).setdefault("fencepost_plans", {})
-    if known := plans.get(id(names)):
-        return known
-    if len(plans) % _PLANS_PER_SWEEP == 0:
-        for key, plan in plans.copy().items():
-            if sys.getrefcount(plan[0]) == 2:  # The plan, and the argument.
-                plans.pop(key, None)
-    fields = model._meta.concrete_fields
-    loaded = [field for field in fields if field.attname in (names or ())]
-    mutable = [(index, f, _last_of(f)) for index, f in enumerate(loaded) if _is_mutable(f)]
-    query = [field.attname for field in loaded], periods.latest.get(alias)
-    spread = None  # For each field, this picks its value, or the DEFERRED that follows the row.
-    if 0 < len(loaded) < len(fields):
-        places = {name: index for index, name in enumerate(query[0])}
-        spread = itemgetter(*[places.get(field.attname, -1) for field in fields])
-    plans[id(names)] = plan = names, query, spread, mutable
-    return plan
-
-
-def _is_mutable(field: Any) -> bool:
-    return (
-        hasattr(field, "from_db_value")
-        or hasattr(field, "geom_type")
-        or field.get_internal_type() in _MUTABLE_FIELDS
-    )
-
-
-def remembering_texts(from_db_value: Callable[..., Any]) -> Callable[..., Any]:
-    """Wraps the method of `JSONField`. A copy of its result would cost more than its text."""
-    is_known = _is_known(from_db_value)
-
-    def convert(self: Any, value: Any, expression: Any, connection: Any) -> Any:
-        if is_known and type(value) is str:  # This also saves a call.
-            try:
-                result = json.loads(value, cls=self.decoder)
-            except json.JSONDecodeError:
-                return value
-        else:
-            result = from_db_value(self, value, expression, connection)
-        if result is not value and (last := self.__dict__.get("fencepost_last")):
-            last[0] = result, value
-        return result
-
-    return convert
-
-
-def _last_of(field: Any) -> list[tuple[object, object]]:
-    """Returns the cell for the value that a field has last decoded, and its text."""
-    empty: list[tuple[object, object]] = [(None, None)]
-    return vars(field).setdefault("fencepost_last", empty) if _is_json(field) else empty
-
-
-def _is_json(field: Any) -> bool:
-    return isinstance(field, JSONField) and type(field).from_db_value is JSONField.from_db_value
-
-
-def _snapshot(field: Any, value: Any) -> object:
-    """Returns a form of the value that no change in place affects."""
-    if value is not None and _is_json(field):
-        with suppress(TypeError, ValueError):
-            return json.dumps(value, cls=field.encoder)
-    kind: Any = type(value)
-    if kind in _SCALARS:
-        return value
-    if kind in (dict, list) and _SCALARS.issuperset(
-        map(type, value.values() if kind is dict else value)
-    ):
-        return value.copy()
-    if kind is memoryview:  # It cannot be pickled.
-        return bytes(value)
-    if isinstance(value, FieldFile):
-        return value.name
-    # By Python's convention, an object with a hash of its contents is immutable.
-    if kind.__hash__ in (None, object.__hash__):
-        with suppress(Exception):
-            return deepcopy(value)
-    return value
-
-
-def value_of(field: Any, snapshot: Any) -> Any:
-    is_text = isinstance(snapshot, str) and _is_json(field)
-    return json.loads(snapshot, cls=field.decoder) if is_text else snapshot

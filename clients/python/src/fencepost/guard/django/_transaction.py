@@ -1,7 +1,7 @@
 """The two forms of the guard, on Django's `atomic`."""
 
 from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any
 
 from django.apps import apps
@@ -11,13 +11,24 @@ from ..._errors import FencepostError, InvalidArgumentError
 from .._block import IN_SAVEPOINT, NO_TRANSACTION, NOT_COMMITTED, Block, is_read, refuse_write
 from .._cursor import Session, run
 from .._dialects import dialect_named
-from .._drivers import IN_ERROR, has_lost_transaction
+from .._drivers import has_lost_transaction
+from .._earlier_writes import EarlierWrites
 from .._errors import TransactionError
 from .._locked_marks import record_locked
 from .._marks import TABLE, Marks, Tokens
 from .._replicas import is_replica, log_read, replica_error
+from ._commits import current_part
+from ._lost_writes import (
+    MarkCallback,
+    blocks_of_tests,
+    has_failed,
+    is_protected,
+    note_end,
+    protect,
+    roll_back,
+)
 from ._reads import fences_excluding, keep_reading_from, reading_from
-from ._seen import periods
+from ._seen import begin_section, current
 
 _INSTALL = 'add "fencepost.guard.django" to INSTALLED_APPS and run `manage.py migrate`, or '
 _MIGRATE = (
@@ -71,7 +82,7 @@ def raise_mark(
         joined = _watch_of(connection).joined
         if any(
             sid and sid not in joined
-            for sid in connection.savepoint_ids[_test_blocks(connection) :]
+            for sid in connection.savepoint_ids[blocks_of_tests(connection) :]
         ):
             raise TransactionError(IN_SAVEPOINT)
         _check_aliases(unfenced)
@@ -98,11 +109,6 @@ def _check_managed(connection: Any) -> None:
         raise TransactionError(_MANUAL)
 
 
-def _test_blocks(connection: Any) -> int:
-    """Returns how many `atomic` blocks a TestCase has opened. The guard acts as without them."""
-    return sum(getattr(block, "_from_testcase", False) for block in connection.atomic_blocks)
-
-
 @contextmanager
 def _block(alias: str, marks: Marks, unfenced: Collection[str]) -> Iterator[None]:
     connection = connections[alias]
@@ -110,28 +116,27 @@ def _block(alias: str, marks: Marks, unfenced: Collection[str]) -> Iterator[None
         with reading_from(alias):  # An enclosing block must not judge the queries of the set-up.
             connection.ensure_connection()
     _check_managed(connection)
-    begins = len(connection.atomic_blocks) == _test_blocks(connection)
+    begins = len(connection.atomic_blocks) == blocks_of_tests(connection)
     atomic = transaction.atomic(alias) if begins else _savepoint(connection)
     with atomic, _writing_only_to([alias, *unfenced]), reading_from(alias, unfenced):
         # An error of the database, such as a lock timeout, undoes only this block.
-        with _aborting(connection, FencepostError):
-            _raise(connection, marks)
-        period = periods.latest[alias]
+        with nullcontext() if begins else _aborting(connection, FencepostError):
+            _raise(connection, marks, has_joined=not begins)
+        section = current.sections[alias]
         if begins:
-            period.tokens = alias, marks.tokens()
+            section["alias"], section["tokens"] = alias, marks.tokens()
         blocks = _watch_of(connection).blocks
         blocks.append(marks)
         try:
             yield
         finally:
             blocks.pop()
-        # Both Django and PostgreSQL would roll back without an error.
-        if begins and (connection.needs_rollback or _has_failed(connection)):
+        if begins and has_failed(connection):
             raise TransactionError(NOT_COMMITTED)
         if begins:  # A later read may come from a replica.
-            periods.begin(alias)
+            begin_section(alias)
     if begins:
-        period.is_committed = True
+        section["is_committed"] = True
     # A lost connection undoes the enclosing transaction too, and Django would not report it.
     elif connection.needs_rollback and not connection.is_usable():
         raise TransactionError(NOT_COMMITTED)
@@ -165,66 +170,57 @@ def _writing_only_to(aliases: Collection[str]) -> Iterator[None]:
             watch.may_write.pop()
 
 
-def _has_failed(connection: Any) -> bool:
-    is_postgres = connection.vendor == "postgresql"
-    return bool(is_postgres and connection.connection.info.transaction_status == IN_ERROR)
-
-
 def _raise_lasting(connection: Any, marks: Marks, unfenced: Collection[str]) -> None:
     """Raises the marks, and routes and watches the reads until the transaction ends."""
     with reading_from(connection.alias):
-        keep_reading_from(connection.alias, _raise(connection, marks), unfenced)
+        keep_reading_from(connection.alias, _raise(connection, marks, has_joined=True), unfenced)
     for alias in connections:
         with suppress(Exception):  # An unused database may lack its driver or a native library.
             _watch_of(connections[alias])
 
 
-def _raise(connection: Any, marks: Marks) -> Callable[[], bool]:
+def _raise(connection: Any, marks: Marks, *, has_joined: bool) -> Callable[[], bool]:
     """Returns a function that tells whether the transaction is still open."""
-    dialect = dialect_named(connection.vendor)
     watch = _watch_of(connection)
-    watch.fenced = connection.atomic_blocks[0]
-    with connection.cursor() as cursor:
-        run(marks.raise_all(Session(cursor, dialect), dialect))
+    protect(connection)
+    _run_statements(connection, marks, has_joined=has_joined)
     # If an enclosing block has raised the same marks, its instances are still current.
     if not any(outer.rows() >= marks.rows() for outer in watch.blocks):
-        periods.begin(connection.alias)
+        begin_section(connection.alias)
     # A test may count its callbacks. There, a savepoint stands for the transaction.
-    if tests := _test_blocks(connection):
+    if tests := blocks_of_tests(connection):
         sids = [sid for sid in connection.savepoint_ids[:tests] if sid]
         return lambda: bool(sids) and sids[-1] in connection.savepoint_ids
-    connection.on_commit(pending := _Pending(connection))
+    connection.on_commit(pending := MarkCallback(connection))
     record_locked(marks, pending)
     return lambda: pending.is_active
 
 
-class _Pending:
-    """An `on_commit` callback. Django drops it when a commit or rollback unlocks the mark."""
-
-    def __init__(self, connection: Any) -> None:
-        self._connection = connection
-
-    def __call__(self) -> None:
-        pass
-
-    @property
-    def is_active(self) -> bool:
-        return any(self in entry for entry in self._connection.run_on_commit)
+def _run_statements(connection: Any, marks: Marks, *, has_joined: bool) -> None:
+    dialect, part = dialect_named(connection.vendor), current_part(connection)
+    had_writes = part.has_writes
+    # PostgreSQL also knows the writes of functions and of COPY. It would count a test's set-up.
+    asks = dialect == "postgresql" and has_joined and not had_writes
+    earlier = EarlierWrites() if asks and not blocks_of_tests(connection) else None
+    with connection.cursor() as cursor:
+        session = Session(cursor, dialect)
+        try:
+            run(marks.raise_all(session, dialect, earlier))
+        except FencepostError:
+            if earlier:
+                run(marks.ask_postgres(session, earlier))
+                had_writes = bool(earlier.exist)
+            raise
+        finally:
+            part.has_writes = had_writes  # A mark is no write of the program.
 
 
 @contextmanager
 def _aborting(connection: Any, after: type[BaseException] = BaseException) -> Iterator[None]:
     try:
         yield
-    except after:
-        # This unlocks the mark. It also removes the savepoints, so that the end of a nested block
-        # cannot clear the flag below.
-        with suppress(Exception):
-            if tests := _test_blocks(connection):
-                connection.savepoint_rollback(connection.savepoint_ids[tests - 1])
-            else:
-                connection.connection.rollback()
-        connection.set_rollback(True)
+    except after as error:
+        roll_back(connection, error)
         raise
 
 
@@ -234,8 +230,6 @@ class _Watch:
     def __init__(self) -> None:
         # For each open block, whether it may write to this database.
         self.may_write: list[bool] = []
-        # The outermost `atomic` block of the last fenced transaction.
-        self.fenced: object = None
         # The savepoint of each open block that has joined, and the calls of `raise_mark` inside it.
         self.joined: dict[str | None, list[tuple[Marks, Collection[str]]]] = {}
         # The marks of the open blocks.
@@ -255,10 +249,10 @@ class _Watch:
             _check_read(connection, fenced)
         try:
             return execute(sql, params, many, context)
-        except DatabaseError:
-            is_open = self.fenced in connection.atomic_blocks and not connection.needs_rollback
+        except DatabaseError as error:
+            is_open = is_protected(connection) and not connection.needs_rollback
             if is_open and has_lost_transaction(connection.connection, connection.vendor):
-                connection.set_rollback(True)
+                note_end(connection, error)
             raise
 
 
