@@ -11,7 +11,7 @@ use fencepost::{Client, ResumeError, grant::Ttl, sequencer::Sequencer};
 use fencepost_guards::{Rules, sql::GuardTable};
 use sqlx::{Connection as _, Executor as _, Sqlite, SqliteConnection};
 
-// README: block 6
+// README: block 5
 
 #[tokio::test]
 async fn a_task_and_its_duplicate_work_once() -> TaskResult {
@@ -23,10 +23,10 @@ async fn a_task_and_its_duplicate_work_once() -> TaskResult {
     let rules = Rules::issued_by("dev".parse()?);
     let marks = GuardTable::<Sqlite>::create(&mut database, "fencing_marks", rules).await?;
 
-    // README: block 5
+    // README: block 4
     for mut ticket in [ticket.clone(), ticket] {
         let work = async |fence: &Sequencer| {
-            // README: block 7
+            // README: block 6
             Ok(())
         };
         run_task(&client, &mut ticket, false, work).await?;

@@ -84,7 +84,9 @@ paths:
     post:
       operationId: release
       summary: Give a lock up
-      description: The call is safe to repeat, and never affects a later holder.
+      description: >-
+        The call is safe to repeat, and never affects a later holder. It also ends a grant whose revocation is pending; the
+        response is then `ended` with `revoked`.
       requestBody: { $ref: "#/components/requestBodies/HeldLease" }
       responses:
         "200":
@@ -108,7 +110,6 @@ paths:
         The request is a ticket: a lease that its holder has passed on, or the result of `detach` in a client library. Of all
         requests for one ticket, at most one gets a lease, which has a higher token. Waiters keep their positions. After a
         timeout or status 429 or 503, send the same request to another node. A retry keeps the TTL of the first try.
-        All nodes need version 0.1.5 or newer: an older one answers with status 404, and its followers with 503 and `REFUSED`.
       requestBody:
         required: true
         content:
@@ -174,10 +175,36 @@ paths:
             example: { resource: deploy }
       responses:
         "200":
-          description: The state of the lock, whether it is free or held.
+          description: The state of this resource, whether it is free or held. It does not cover a semaphore or a shared lock of that name.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Inspection" }
+        "400": { $ref: "#/components/responses/Invalid" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "429": { $ref: "#/components/responses/AtLimit" }
+        "431": { $ref: "#/components/responses/HeadersTooLarge" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/list:
+    post:
+      operationId: list
+      summary: List the held locks under a prefix
+      description: >-
+        Each page is up to date, but two pages may show different moments. A lock that is held all the time appears exactly
+        once.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ListRequest" }
+            example: { prefix: workers/ }
+      responses:
+        "200":
+          description: One page of the live grants, in the byte order of their resources.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Page" }
         "400": { $ref: "#/components/responses/Invalid" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -218,7 +245,8 @@ components:
     Invalid:
       description: |
         `INVALID_FIELD`, also for the `cluster_id` of another cluster. Or `REQUEST_ID_REUSED` with another `ttl_ms` or `wait_ms`
-        of `acquire`, or in another call. Do not retry.
+        of `acquire`, or in another call. Or `REFUSED`, if the resource of `acquire` is the name of a shared lock that is in use.
+        Do not retry.
       content:
         application/json:
           schema: { $ref: "#/components/schemas/Failure" }
@@ -322,8 +350,8 @@ components:
           type: [string, "null"]
           description: |
             The id of your cluster, from `fencepost status`. The node checks it before the call has any effect. A node of another
-            cluster answers with status 400, and one that belongs to no cluster yet with 503 and `NO_LEADER`. Nodes older than
-            0.1.9 refuse this field with status 400, even if it is `null`. Never retry without it.
+            cluster answers with status 400, and one that belongs to no cluster yet with 503 and `NO_LEADER`. Never retry
+            without it.
           pattern: "^[0-9a-fA-F]{32}$"
     LeaseRequest:
       type: object
@@ -388,6 +416,25 @@ components:
       properties:
         resource: { $ref: "#/components/schemas/Resource" }
         cluster_id: *clusterId
+    ListRequest:
+      type: object
+      additionalProperties: false
+      required: [prefix]
+      properties:
+        prefix:
+          type: string
+          description: The start of the resources' names. An empty one lists all locks.
+          maxLength: 160
+        page_size:
+          type: [integer, "null"]
+          description: The most grants in a page.
+          minimum: 1
+          maximum: 1000
+          default: 100
+        page_token:
+          type: [string, "null"]
+          description: The `next_page_token` of the page before, with the same prefix. Leave it out for the first page.
+        cluster_id: *clusterId
 
     # Responses. Later releases may add fields.
     Lease:
@@ -424,6 +471,14 @@ components:
           oneOf:
             - $ref: "#/components/schemas/Grant"
             - type: "null"
+    Page:
+      type: object
+      required: [grants, next_page_token]
+      properties:
+        grants:
+          type: array
+          items: { $ref: "#/components/schemas/Grant" }
+        next_page_token: { type: [string, "null"], description: Null on the last page. }
     Grant:
       type: object
       description: The two times since 1970 are from the leader's wall clock, and only for display.
@@ -439,6 +494,18 @@ components:
         renewals: { $ref: "#/components/schemas/Count" }
         granted_at_unix_ms: { $ref: "#/components/schemas/Count" }
         expires_at_unix_ms: { $ref: "#/components/schemas/Count" }
+        revocation:
+          description: Not null while a revocation is pending. The grant then ends when its holder releases it, or with its lease.
+          oneOf:
+            - $ref: "#/components/schemas/Revocation"
+            - type: "null"
+        finished: { type: boolean, description: "The work has ended, and only a minimum hold remains." }
+    Revocation:
+      type: object
+      required: [reason, operator]
+      properties:
+        reason: { type: [string, "null"], description: Null if the operator gave none. }
+        operator: { type: [string, "null"], description: The operator's name in the access file. Null without access control. }
 
     AcquireRefusal:
       oneOf:
@@ -503,7 +570,7 @@ components:
           enum: [waited_out, detached, withdrawn, superseded, null]
     Ended:
       type: object
-      description: The lock was granted, and this grant has ended.
+      description: The lock was granted, and this grant has ended or is revoked. Release a revoked one once your work has stopped.
       required: [outcome, message, how]
       properties:
         outcome: { type: string, enum: [ended] }
