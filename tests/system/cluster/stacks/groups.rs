@@ -78,9 +78,7 @@ async fn refuses(
         let write = Write::new(app.read().await + 1);
         let message = app.refuses(call, kind).await;
         assert!(message.contains(text), "{message}");
-        if !app.has_limit("writes-after-refusal") {
-            app.run(&write.command).await.ok();
-        }
+        app.run(&write.command).await.ok();
         app.run("end").await.ok();
         assert!(!write.arrived(database).await);
     }

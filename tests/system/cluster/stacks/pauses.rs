@@ -37,9 +37,7 @@ pub(super) async fn between_read_and_mark(app: &mut Application, database: &Data
         };
         let is_stale = token < other && failure.kind == "stale";
         assert!(is_stale || retry == Some(&*failure.kind), "{failure:?}");
-        if !app.has_limit("writes-after-refusal") {
-            app.run(&late.command).await.ok();
-        }
+        app.run(&late.command).await.ok();
         app.run("end").await.ok();
         assert!(!late.arrived(database).await);
         if token > other {
