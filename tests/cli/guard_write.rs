@@ -181,6 +181,48 @@ async fn a_change_that_bypasses_the_guard_is_not_overwritten() {
 }
 
 #[tokio::test]
+async fn input_from_a_replaced_version_of_the_file_is_refused() {
+    let (_directory, file) = old_file().await;
+    for (redirection, write, input) in [
+        ("<report", "report -- cat", "standard input"),
+        ("<report", "report -- touch ran", "standard input"),
+        ("<link", "report -- cat", "standard input"),
+        ("<report", "link -- cat", "standard input"),
+        ("3<report", "report -- sh -c 'cat <&3'", "file descriptor 3"),
+        ("3<report", "report -- cat /dev/fd/3", "file descriptor 3"),
+    ] {
+        let script = format!(
+            "trap 'rm link' EXIT; ln -s report link; $WRITE report -- echo old
+            {{ $WRITE report -- echo newer; $WRITE {write}; }} {redirection}"
+        );
+        let run = file.expect(3, 6, &script).await;
+        run.assert_reports(&format!("{input} is an outdated version"));
+        assert!(run.stderr.contains("Let the command open the file"));
+        file.assert_only("newer\n");
+    }
+}
+
+#[tokio::test]
+async fn other_input_is_accepted() {
+    let (_directory, file) = old_file().await;
+    for script in [
+        "$WRITE report -- sed s/old/new/ <report",
+        "echo new | $WRITE report -- cat",
+        "echo new >other; $WRITE report -- cat <other",
+        "echo new >other; { rm other; $WRITE report -- cat; } <other",
+        "mkdir a; echo new >a/report; { rm a/report; $WRITE report -- cat; } <a/report",
+        "echo new >'report (deleted)'; $WRITE report -- cat <'report (deleted)'",
+        // Bash puts a text that does not fit into a pipe into a deleted file.
+        r#"TMPDIR=$PWD; $WRITE report -- tail -1 <<<"$(seq 99999; echo new)""#,
+        "{ $WRITE report -- echo newer; $WRITE report -- sed s/er// report; } 3<report",
+    ] {
+        let script = format!("$WRITE report -- echo old; {script}");
+        file.expect(0, 6, &script).await;
+        assert_eq!(file.content(), "new\n", "{script}");
+    }
+}
+
+#[tokio::test]
 async fn a_signal_leaves_the_file_even_if_the_command_then_succeeds() {
     let (_directory, file) = old_file().await;
     for (code, command) in [

@@ -80,6 +80,12 @@ impl Replacement {
         Ok(replacement)
     }
 
+    /// The path of the file, without symbolic links.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.target.file
+    }
+
     /// Appends to the new content.
     pub fn append(&mut self, bytes: &[u8]) -> Result<(), ReplaceError> {
         let written = self.content.write_all(bytes);
