@@ -67,6 +67,13 @@ impl LoginScript {
     pub fn undo(&self) -> String {
         login::undo(self)
     }
+
+    /// Generates the statement with which the gate of any login refuses a job that could see other rows than the
+    /// application: because of a setting, and with `checks_policies` also because of a policy that uses `session_user`.
+    #[must_use]
+    pub fn check_job(checks_policies: bool) -> String {
+        login::check_job(checks_policies)
+    }
 }
 
 fn check_dialect(dialect: Dialect) -> Result<(), &'static str> {

@@ -66,12 +66,13 @@ BEGIN
       RAISE duplicate_object USING MESSAGE = 'fencepost: this lock already has a login, with the gate ' || culprit || '; all its holders must use that one';
     END IF;
     /* The job has the rights of the application, but not its session_user. Such a policy would hide rows without an error.
-       This only searches the text of the policies, so it warns, and never stops the script. */
+       This only warns, because fencepost guard login refuses the policies that apply to the job. */
     BEGIN
       FOR item IN SELECT polname, polrelid::regclass AS guarded FROM pg_policy
-        WHERE concat(pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid),
-          (SELECT string_agg(prosrc, ' ') FROM pg_depend JOIN pg_proc p ON p.oid = refobjid
-            WHERE classid = 'pg_policy'::regclass AND objid = pg_policy.oid AND refclassid = 'pg_proc'::regclass)) ~* 'session_user'
+        WHERE replace(lower(concat_ws(' ', '', pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid),
+            (SELECT string_agg(pg_get_functiondef(p.oid), ' ') FROM pg_depend JOIN pg_proc p ON p.oid = refobjid AND prokind = 'f'
+              WHERE classid = 'pg_policy'::regclass AND objid = pg_policy.oid AND refclassid = 'pg_proc'::regclass), '')),
+          'pg_has_role(session_user', '') ~ '[^a-z0-9_.]session_user[^a-z0-9_]'
       LOOP
         RAISE WARNING USING MESSAGE = concat('fencepost: the policy ', item.polname, ' on ', item.guarded,
           ' uses session_user, so it may hide rows from the job'),
@@ -211,12 +212,51 @@ BEGIN
     DECLARE
       old_name text := "nightly_gate".lock_login(resource, issuer, token, patience);
       new_name text := 'nightly_' || token;
+      app_role oid := (SELECT quote_ident(member_of)::regrole FROM "nightly_gate".login);
+      login_role oid := old_name::regrole;
     BEGIN
       IF new_name <> old_name THEN
         RAISE INFO 'fencepost: waiting for the rename of the role to commit, also on synchronous standbys';
         EXECUTE 'ALTER ROLE ' || quote_ident(old_name) || ' RENAME TO ' || quote_ident(new_name);
         UPDATE "nightly_gate".login SET token = rename_login.token, evicted = false;
       END IF;
+      /* The settings of the application may have changed since the last job. */
+      DECLARE
+        setting record;
+        change text;
+        old_value text;
+      BEGIN
+        FOR setting IN SELECT name, present, CASE name WHEN 'role' THEN coalesce(nullif(of_app, 'none'), pg_get_userbyid(app_role)) ELSE of_app END AS wanted
+        FROM (SELECT lower(name) AS name,
+            (array_agg(value ORDER BY setrole DESC, setdatabase DESC, place DESC) FILTER (WHERE setrole <> login_role))[1] AS of_app,
+            (array_agg(value ORDER BY setrole DESC, setdatabase DESC, place DESC) FILTER (WHERE setrole <> app_role))[1] AS present
+          FROM pg_db_role_setting, unnest(setconfig) WITH ORDINALITY AS entries (entry, place),
+            split_part(entry, '=', 1) AS name, substr(entry, length(name) + 2) AS value
+          WHERE setrole IN (0, app_role, login_role) AND name <> 'session_authorization'
+            AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+          GROUP BY 1 HAVING bool_or(setrole = app_role OR setrole = login_role AND setdatabase <> 0 OR name = 'role')) AS settings
+        LOOP
+          CONTINUE WHEN setting.wanted IS NOT DISTINCT FROM setting.present;
+          change := concat('ALTER ROLE ', login_role::regrole, ' IN DATABASE ', quote_ident(current_database()),
+            ' SET ', replace(quote_ident(setting.name), '.', '"."'));
+          BEGIN
+            IF setting.wanted IS NULL THEN
+              EXECUTE change || ' TO DEFAULT';
+            ELSIF setting.name IN ('search_path', 'temp_tablespaces', 'local_preload_libraries', 'session_preload_libraries') THEN
+              /* A literal would become one item of the list. FROM CURRENT copies a value without reading it as SQL. */
+              change := change || ' FROM CURRENT';
+              old_value := current_setting(setting.name);
+              PERFORM pg_catalog.set_config(setting.name, setting.wanted, true);
+              EXECUTE change;
+              PERFORM pg_catalog.set_config(setting.name, old_value, true);
+            ELSE
+              EXECUTE change || ' TO ' || quote_literal(setting.wanted);
+            END IF;
+          EXCEPTION WHEN OTHERS THEN
+            NULL;
+          END;
+        END LOOP;
+      END;
       RETURN new_name;
     END
     $body$;
@@ -355,22 +395,90 @@ BEGIN
     END IF;
     /* The job acts as the role of the application, so its new tables have the usual owner. */
     EXECUTE 'ALTER ROLE ' || quote_ident(login) || ' SET role = ' || quote_literal('app');
-    /* Settings such as search_path are not inherited. FROM CURRENT copies a value without reading it as SQL. */
-    EXECUTE 'ALTER ROLE ' || quote_ident(login) || ' IN DATABASE ' || quote_ident(current_database()) || ' RESET ALL';
-    FOR item IN SELECT name, substr(entry, length(name) + 2) AS value, current_setting(name, true) AS old_value,
-        concat('ALTER ROLE ', quote_ident(login), ' IN DATABASE ', quote_ident(current_database()), ' SET ', quote_ident(name), ' FROM CURRENT') AS copy
-      FROM pg_db_role_setting, unnest(setconfig) AS entry, split_part(entry, '=', 1) AS name
-      WHERE pg_get_userbyid(setrole) = 'app' AND name NOT IN ('role', 'session_authorization')
-        AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) ORDER BY setdatabase
-    LOOP
+    /* Settings such as search_path are not inherited. */
+    DECLARE
+      app_role oid := quote_ident('app')::regrole;
+      login_role oid := login::regrole;
+    BEGIN
+      DECLARE
+        setting record;
+        change text;
+        old_value text;
       BEGIN
-        PERFORM pg_catalog.set_config(item.name, item.value, true);
-        EXECUTE item.copy;
-        PERFORM pg_catalog.set_config(item.name, item.old_value, true);
-      EXCEPTION WHEN OTHERS THEN
-        RAISE WARNING USING MESSAGE = concat('fencepost: ', login, ' lacks the setting ', item.name, ' of ', 'app', ': ', SQLERRM);
+        FOR setting IN SELECT name, present, CASE name WHEN 'role' THEN coalesce(nullif(of_app, 'none'), pg_get_userbyid(app_role)) ELSE of_app END AS wanted
+        FROM (SELECT lower(name) AS name,
+            (array_agg(value ORDER BY setrole DESC, setdatabase DESC, place DESC) FILTER (WHERE setrole <> login_role))[1] AS of_app,
+            (array_agg(value ORDER BY setrole DESC, setdatabase DESC, place DESC) FILTER (WHERE setrole <> app_role))[1] AS present
+          FROM pg_db_role_setting, unnest(setconfig) WITH ORDINALITY AS entries (entry, place),
+            split_part(entry, '=', 1) AS name, substr(entry, length(name) + 2) AS value
+          WHERE setrole IN (0, app_role, login_role) AND name <> 'session_authorization'
+            AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+          GROUP BY 1 HAVING bool_or(setrole = app_role OR setrole = login_role AND setdatabase <> 0 OR name = 'role')) AS settings
+        LOOP
+          CONTINUE WHEN setting.wanted IS NOT DISTINCT FROM setting.present;
+          change := concat('ALTER ROLE ', login_role::regrole, ' IN DATABASE ', quote_ident(current_database()),
+            ' SET ', replace(quote_ident(setting.name), '.', '"."'));
+          BEGIN
+            IF setting.wanted IS NULL THEN
+              EXECUTE change || ' TO DEFAULT';
+            ELSIF setting.name IN ('search_path', 'temp_tablespaces', 'local_preload_libraries', 'session_preload_libraries') THEN
+              /* A literal would become one item of the list. FROM CURRENT copies a value without reading it as SQL. */
+              change := change || ' FROM CURRENT';
+              old_value := current_setting(setting.name);
+              PERFORM pg_catalog.set_config(setting.name, setting.wanted, true);
+              EXECUTE change;
+              PERFORM pg_catalog.set_config(setting.name, old_value, true);
+            ELSE
+              EXECUTE change || ' TO ' || quote_literal(setting.wanted);
+            END IF;
+          EXCEPTION WHEN OTHERS THEN
+            RAISE WARNING USING MESSAGE = concat('fencepost: cannot copy the setting ', setting.name, ' to ', login, ': ', SQLERRM);
+          END;
+        END LOOP;
       END;
-    END LOOP;
+      DECLARE
+        setting record;
+        old_value text;
+        spellings text[];
+        different text[];
+      BEGIN
+        FOR setting IN SELECT name, present, CASE name WHEN 'role' THEN coalesce(nullif(of_app, 'none'), pg_get_userbyid(app_role)) ELSE of_app END AS wanted
+        FROM (SELECT lower(name) AS name,
+            (array_agg(value ORDER BY setrole DESC, setdatabase DESC, place DESC) FILTER (WHERE setrole <> login_role))[1] AS of_app,
+            (array_agg(value ORDER BY setrole DESC, setdatabase DESC, place DESC) FILTER (WHERE setrole <> app_role))[1] AS present
+          FROM pg_db_role_setting, unnest(setconfig) WITH ORDINALITY AS entries (entry, place),
+            split_part(entry, '=', 1) AS name, substr(entry, length(name) + 2) AS value
+          WHERE setrole IN (0, app_role, login_role) AND name <> 'session_authorization'
+            AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+          GROUP BY 1 HAVING bool_or(setrole = app_role OR setrole = login_role AND setdatabase <> 0 OR name = 'role')) AS settings
+          ORDER BY name
+        LOOP
+          CONTINUE WHEN setting.wanted IS NOT DISTINCT FROM setting.present
+            OR setting.name ~ '^(auto_explain|pgaudit|pg_stat_statements)[.]'
+            OR setting.name ~ '^(log_|debug_|track_|enable_|jit|geqo|max_|min_|effective_|temp_|tcp_|wal_|commit_)[a-z_]*$'
+            OR setting.name ~ '^[a-z_]*_(messages|timeout|mem|cost)$'
+            OR setting.name IN ('application_name', 'compute_query_id', 'default_statistics_target', 'plan_cache_mode');
+          IF EXISTS (SELECT FROM pg_settings WHERE lower(name) = setting.name AND context = 'user') THEN
+            BEGIN
+              old_value := current_setting(setting.name);
+              spellings := ARRAY[set_config(setting.name, setting.wanted, true), set_config(setting.name, old_value, true),
+                set_config(setting.name, setting.present, true), set_config(setting.name, old_value, true)];
+              CONTINUE WHEN spellings[1] = spellings[3];
+            EXCEPTION WHEN OTHERS THEN
+              NULL;
+            END;
+          END IF;
+          different := different || setting.name;
+        END LOOP;
+        IF different IS NOT NULL THEN
+          RAISE object_not_in_prerequisite_state USING
+            MESSAGE = concat('fencepost: the job could see other data than ', app_role::regrole, ', because the login differs from that role in ',
+              array_to_string(different, ', ')),
+            HINT = 'Apply the script of fencepost guard sql --login as a role that may change these settings. '
+              || 'A custom setting needs a superuser, or GRANT SET ON PARAMETER.';
+        END IF;
+      END;
+    END;
 
     /* Other defaults of the database could lose a rename in a crash, or fail a call that has to wait. */
     ALTER ROLE "nightly_gate" SET synchronous_commit = on;

@@ -64,6 +64,7 @@ fn scripts() -> Vec<String> {
     let idle = IdleTimeoutScript::new(postgres, "marks", Duration::from_secs(30)).unwrap();
     let login = LoginScript::new(postgres, "marks", "job", "job", &issuer, "app").unwrap();
     scripts.extend([idle.apply(), idle.undo(), login.apply(), login.undo()]);
+    scripts.push(LoginScript::check_job(true));
     scripts
 }
 

@@ -24,7 +24,7 @@ def test_policy_that_hides_rows_from_the_login(shop, user):
     query(shop.url(shop.app), f"{TENANTS}; CREATE POLICY own ON invoices USING (tenant = {user})")
     printed = warnings(shop)
     shop.set_passwords(0)
-    rows = succeeds(shop.login(5, *psql("SELECT count(*) FROM invoices")))
+    rows = succeeds(shop.login(5, *psql("SELECT count(*) FROM invoices"), options=["--allow-session-user"]))
     warning = "fencepost: the policy own on public.invoices uses session_user, so it may hide rows from the job"
     assert (rows, printed) == (("1", []) if user == "current_user" else ("0", [warning]))
 

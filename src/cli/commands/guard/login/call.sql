@@ -6,6 +6,9 @@
 --
 -- The first line of the output has the SQLSTATE and the login, which is empty after an error. Each further line names an
 -- invalid index of the application, after `new` if this call has seen it fail, and otherwise after `old`.
+--
+-- The last statement fails if the job could see other rows than the application. It comes after take_login, which copies the
+-- settings, and after the list of indexes, which a later call would report as old.
 
 \set ON_ERROR_STOP on
 SET search_path = pg_catalog, pg_temp;
@@ -84,3 +87,5 @@ WHERE NOT indisvalid AND relkind = 'i'
     {index_builds}
   ) AS build WHERE datname = current_database() AND relation = indrelid)
 ORDER BY 1;
+
+{check_job};

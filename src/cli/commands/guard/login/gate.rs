@@ -4,6 +4,7 @@ use std::io::{ErrorKind, Write as _};
 use std::{pin::pin, process::Stdio, time::Duration};
 
 use fencepost_core::sequencer::Sequencer;
+use fencepost_guards::enforcement::LoginScript;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
@@ -29,14 +30,15 @@ struct Messages {
     others: Vec<String>,
 }
 
-/// Returns the name of the login, once no earlier holder has a session.
+/// Returns the name of the login, once no earlier holder has a session, and the job sees what the application sees.
 pub(super) async fn take_login(
     url: &GateUrl,
     lease: &Sequencer,
     wait: Duration,
+    checks_policies: bool,
 ) -> Result<String, Failure> {
     let mut psql = spawn(url, lease)?;
-    let script = script(lease, wait);
+    let script = script(lease, wait, checks_policies);
     let mut messages = Messages {
         awaited: "the connection to PostgreSQL".to_owned(),
         others: Vec::new(),
@@ -56,16 +58,20 @@ pub(super) async fn take_login(
             Ok(login.to_owned())
         }
         ("55P03", _) => Err(gave_up(wait, &messages)),
-        (sqlstate, _) => Err(explain(sqlstate, output.status.code(), &messages.others)),
+        (sqlstate, _) => {
+            check_indexes(indexes)?;
+            Err(explain(sqlstate, output.status.code(), &messages.others))
+        }
     }
 }
 
 /// psql replaces no variables inside a `DO` block, so the two numbers become part of the text.
-fn script(lease: &Sequencer, wait: Duration) -> String {
+fn script(lease: &Sequencer, wait: Duration, checks_policies: bool) -> String {
     include_str!("call.sql")
         .replace("{index_builds}", include_str!("index_builds.sql"))
         .replace("{token}", &lease.token.to_string())
         .replace("{patience}", &format!("{} milliseconds", wait.as_millis()))
+        .replace("{check_job}", &LoginScript::check_job(checks_policies))
 }
 
 fn spawn(url: &GateUrl, lease: &Sequencer) -> Result<Child, Failure> {

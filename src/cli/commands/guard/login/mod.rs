@@ -43,6 +43,9 @@ The command does not start if a variable or an argument leads to the same databa
 makes the server refuse other users, and PGTARGETSESSIONATTRS avoids standbys. Drivers such as JDBC ignore these two, \
 and could still use credentials from a file. So take the old password away from the job.
 
+The login gets the settings of the application's role, such as search_path. The command does not start if the login \
+lacks one that can decide what it sees, such as a tenant.
+
 Exit codes if the command has not started: 1 unexpected error; 2 usage; 3 refused, for example a stale token; 4 no \
 connection, or --wait has passed; 126 or 127 psql or the command cannot be run. Otherwise the exit code is the \
 command's, which can equal one of these.
@@ -53,6 +56,10 @@ Examples:
 pub(crate) struct Args {
     #[command(flatten)]
     environment: environment::Options,
+    /// Start the command even if a row-level security policy uses `session_user`, which is the login and not the
+    /// application's role. Such a policy can hide rows without an error
+    #[arg(long)]
+    allow_session_user: bool,
     /// Give up if the database has not admitted the token after this long. The default outlasts a stalled login of
     /// another client, which PostgreSQL ends after 60s
     #[arg(long, value_name = "TIME", default_value = "70s", value_parser = parse_wait)]
@@ -76,7 +83,8 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
     let url = GateUrl::from_variable()?;
     let environment = Environment::read(&args.environment)?;
     other_users::refuse(&url, &lease, &args.command)?;
-    let login = caller::runtime()?.block_on(gate::take_login(&url, &lease, args.wait))?;
+    let call = gate::take_login(&url, &lease, args.wait, !args.allow_session_user);
+    let login = caller::runtime()?.block_on(call)?;
 
     let (program, arguments) = args.command.split_first().expect("clap requires a command");
     let mut command = Command::new(program);

@@ -2,7 +2,7 @@
 -- the highest token that the role's name or the table has kept. Only the gate may call the routines that rename it.
 --
 -- {name} is the name of the login, and {app} the role of --member-of.
--- Blocks: borrow_roles.sql, routines.sql and ../checks/marks.sql.
+-- Blocks: uses_session_user.sql, borrow_roles.sql, routines.sql, copy_settings.sql, check_settings.sql and ../checks/marks.sql.
 
 /* Earlier minor releases accept session_authorization from any user, or ignore the setting role. */
 culprit := CASE version / 10000 WHEN 13 THEN 18 WHEN 14 THEN 15 WHEN 15 THEN 10 WHEN 16 THEN 6 WHEN 17 THEN 2 END;
@@ -26,12 +26,10 @@ IF culprit IS NOT NULL THEN
   RAISE duplicate_object USING MESSAGE = 'fencepost: this lock already has a login, with the gate ' || culprit || '; all its holders must use that one';
 END IF;
 /* The job has the rights of the application, but not its session_user. Such a policy would hide rows without an error.
-   This only searches the text of the policies, so it warns, and never stops the script. */
+   This only warns, because fencepost guard login refuses the policies that apply to the job. */
 BEGIN
   FOR item IN SELECT polname, polrelid::regclass AS guarded FROM pg_policy
-    WHERE concat(pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid),
-      (SELECT string_agg(prosrc, ' ') FROM pg_depend JOIN pg_proc p ON p.oid = refobjid
-        WHERE classid = 'pg_policy'::regclass AND objid = pg_policy.oid AND refclassid = 'pg_proc'::regclass)) ~* 'session_user'
+    WHERE {uses_session_user}
   LOOP
     RAISE WARNING USING MESSAGE = concat('fencepost: the policy ', item.polname, ' on ', item.guarded,
       ' uses session_user, so it may hide rows from the job'),
@@ -117,22 +115,14 @@ IF NOT pg_has_role('{name}_gate_owner', login, 'MEMBER WITH ADMIN OPTION') THEN
 END IF;
 /* The job acts as the role of the application, so its new tables have the usual owner. */
 EXECUTE 'ALTER ROLE ' || quote_ident(login) || ' SET role = ' || quote_literal({app_name});
-/* Settings such as search_path are not inherited. FROM CURRENT copies a value without reading it as SQL. */
-EXECUTE 'ALTER ROLE ' || quote_ident(login) || ' IN DATABASE ' || quote_ident(current_database()) || ' RESET ALL';
-FOR item IN SELECT name, substr(entry, length(name) + 2) AS value, current_setting(name, true) AS old_value,
-    concat('ALTER ROLE ', quote_ident(login), ' IN DATABASE ', quote_ident(current_database()), ' SET ', quote_ident(name), ' FROM CURRENT') AS copy
-  FROM pg_db_role_setting, unnest(setconfig) AS entry, split_part(entry, '=', 1) AS name
-  WHERE pg_get_userbyid(setrole) = {app_name} AND name NOT IN ('role', 'session_authorization')
-    AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) ORDER BY setdatabase
-LOOP
-  BEGIN
-    PERFORM pg_catalog.set_config(item.name, item.value, true);
-    EXECUTE item.copy;
-    PERFORM pg_catalog.set_config(item.name, item.old_value, true);
-  EXCEPTION WHEN OTHERS THEN
-    RAISE WARNING USING MESSAGE = concat('fencepost: ', login, ' lacks the setting ', item.name, ' of ', {app_name}, ': ', SQLERRM);
-  END;
-END LOOP;
+/* Settings such as search_path are not inherited. */
+DECLARE
+  app_role oid := quote_ident({app_name})::regrole;
+  login_role oid := login::regrole;
+BEGIN
+  {copy_settings}
+  {check_settings}
+END;
 
 /* Other defaults of the database could lose a rename in a crash, or fail a call that has to wait. */
 ALTER ROLE "{name}_gate" SET synchronous_commit = on;

@@ -6,10 +6,12 @@ use super::{checks, marks::fence_body, migration};
 use crate::enforcement::{
     Dialect, LoginScript,
     name::Table,
-    postgres::{create_function, regclass, text},
-    sql_file::sql,
+    postgres::{create_function, do_block, regclass, text},
+    sql_file::{block_if, sql},
     tables::create_marks,
 };
+
+const WARN_OF_SETTING: &str = "RAISE WARNING USING MESSAGE = concat('fencepost: cannot copy the setting ', setting.name, ' to ', login, ': ', SQLERRM);";
 
 pub(in crate::enforcement) fn apply(plan: &LoginScript) -> String {
     let header = "fencepost: create a fenced login. Its role has the latest token in its name, so earlier holders cannot log in.\n\
@@ -32,6 +34,9 @@ pub(in crate::enforcement) fn apply(plan: &LoginScript) -> String {
         check_marks = checks::marks(&plan.marks),
         borrow_roles = sql!("borrow_roles.sql"),
         routines = routines(name, marks),
+        uses_session_user = sql!("uses_session_user.sql"),
+        copy_settings = copy_settings(WARN_OF_SETTING),
+        check_settings = check_settings(),
     );
     statement(plan, header, &steps)
 }
@@ -45,6 +50,36 @@ pub(in crate::enforcement) fn undo(plan: &LoginScript) -> String {
         borrow_roles = sql!("borrow_roles.sql")
     );
     statement(plan, header, &steps)
+}
+
+pub(in crate::enforcement) fn check_job(checks_policies: bool) -> String {
+    let check_policies = || {
+        sql!(
+            "check_policies.sql",
+            compare_settings = sql!("compare_settings.sql"),
+            uses_session_user = sql!("uses_session_user.sql"),
+        )
+    };
+    do_block(&sql!(
+        "check_job.sql",
+        check_settings = check_settings(),
+        check_policies = block_if(checks_policies, check_policies),
+    ))
+}
+
+fn copy_settings(on_failure: &str) -> String {
+    sql!(
+        "copy_settings.sql",
+        compare_settings = sql!("compare_settings.sql"),
+        on_failure = on_failure,
+    )
+}
+
+fn check_settings() -> String {
+    sql!(
+        "check_settings.sql",
+        compare_settings = sql!("compare_settings.sql")
+    )
 }
 
 fn statement(plan: &LoginScript, header: &str, steps: &str) -> String {
@@ -64,5 +99,7 @@ fn routines(name: &str, marks: &Table) -> String {
         "routines.sql",
         name = name,
         create_fence = create_function(&fence, "bigint", "", &fence_body(marks)),
+        // The script has already warned, and a warning before each job would hide others.
+        copy_settings = copy_settings("NULL;"),
     )
 }

@@ -1,14 +1,15 @@
 -- The routines of a fenced login. `fencepost guard login` calls take_login, at the end of this file. Once that returns, no
 -- earlier holder of the lock can write through the login, or commit a fenced transaction. It takes three steps:
 --
--- 1. rename_login gives the role the new token as its name, and commits. Earlier holders use only older names.
+-- 1. rename_login gives the role the new token as its name and the application's present settings, and commits. Earlier
+--    holders use only older names.
 -- 2. end_sessions ends the sessions that the role already has, and waits for logins in progress and prepared transactions.
 -- 3. raise_mark raises the mark of the resource, for programs that fence their transactions instead.
 --
 -- The first two begin with lock_login, which locks the row with the latest token and refuses a lower one. So a paused
 -- caller can neither take the name back, nor end the sessions of its successor.
 --
--- {create_fence} creates a copy of ../marks/fence.sql.
+-- {create_fence} creates a copy of ../marks/fence.sql, and {copy_settings} is copy_settings.sql.
 
 /* All databases of a server share its roles, so a call in a copy would end the job of the original. */
 CREATE OR REPLACE FUNCTION "{name}_gate".check_database() RETURNS void
@@ -70,12 +71,16 @@ CREATE OR REPLACE FUNCTION "{name}_gate".rename_login(resource text, issuer text
 DECLARE
   old_name text := "{name}_gate".lock_login(resource, issuer, token, patience);
   new_name text := '{name}_' || token;
+  app_role oid := (SELECT quote_ident(member_of)::regrole FROM "{name}_gate".login);
+  login_role oid := old_name::regrole;
 BEGIN
   IF new_name <> old_name THEN
     RAISE INFO 'fencepost: waiting for the rename of the role to commit, also on synchronous standbys';
     EXECUTE 'ALTER ROLE ' || quote_ident(old_name) || ' RENAME TO ' || quote_ident(new_name);
     UPDATE "{name}_gate".login SET token = rename_login.token, evicted = false;
   END IF;
+  /* The settings of the application may have changed since the last job. */
+  {copy_settings}
   RETURN new_name;
 END
 $body$;
