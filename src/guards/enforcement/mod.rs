@@ -85,6 +85,7 @@
 //!   follows after one blank.
 //! - In MySQL's triggers, the name `fencepost_notes` and the codes of the refusals. An undo searches for the name, and
 //!   `examples/recipes/check_fences.mysql.sql` for both.
+//! - In each `update.sql` of a token column, the pieces that `omitted_options.rs` searches for.
 //! - The timeout in `postgres/fence/idle/limit_idle_time.sql`, and the comment on the schema of a login.
 
 mod error;
@@ -92,6 +93,7 @@ mod idle_timeout;
 mod login;
 mod mysql;
 mod name;
+mod omitted_options;
 mod plan;
 mod postgres;
 mod refusal;

@@ -5,6 +5,7 @@ use fencepost_core::guard::EqualTokens;
 use super::{
     Dialect, EnforcementError, Script,
     name::{Name, Table, split},
+    omitted_options::Omitted,
 };
 
 /// The default token column.
@@ -39,6 +40,9 @@ pub enum Deletes {
 ///
 /// The default columns are `id` (the key) and `fencing_token`. Applying the script fails before it changes
 /// anything if a column is missing or has the wrong type.
+///
+/// The script replaces installed triggers. It fails if they have another token column or key, refuse equal tokens, or keep
+/// the marks of deleted rows, unless you set that option. So a forgotten option cannot weaken them.
 #[derive(Debug, Clone)]
 pub struct Enforcement {
     pub(super) dialect: Dialect,
@@ -53,6 +57,7 @@ pub struct Enforcement {
     pub(super) unnamed: UnnamedToken,
     pub(super) deletes: Deletes,
     pub(super) adds_column: bool,
+    pub(super) omitted: Omitted,
 }
 
 impl Enforcement {
@@ -77,6 +82,12 @@ impl Enforcement {
             },
             deletes: Deletes::Refuse,
             adds_column: false,
+            omitted: Omitted {
+                token: true,
+                key: true,
+                equal: true,
+                deletes: true,
+            },
         })
     }
 
@@ -87,6 +98,7 @@ impl Enforcement {
     /// [`EnforcementError::Name`] for a name that this database does not accept.
     pub fn token_column(mut self, column: &str) -> Result<Self, EnforcementError> {
         self.token = Name::column(self.dialect, column)?;
+        self.omitted.token = false;
         Ok(self)
     }
 
@@ -97,6 +109,7 @@ impl Enforcement {
     /// [`EnforcementError`] for names that this database does not accept, or for none.
     pub fn key<S: AsRef<str>>(mut self, columns: &[S]) -> Result<Self, EnforcementError> {
         self.key = parse_columns(self.dialect, columns)?;
+        self.omitted.key = false;
         Ok(self)
     }
 
@@ -115,6 +128,7 @@ impl Enforcement {
     #[must_use]
     pub fn equal_tokens(mut self, equal: EqualTokens) -> Self {
         self.equal = equal;
+        self.omitted.equal = false;
         self
     }
 
@@ -138,6 +152,7 @@ impl Enforcement {
     #[must_use]
     pub fn deletes(mut self, deletes: Deletes) -> Self {
         self.deletes = deletes;
+        self.omitted.deletes = false;
         self
     }
 
@@ -186,19 +201,22 @@ impl Enforcement {
         Ok(())
     }
 
-    /// Starts the script that creates the triggers: a header with their limits and, if requested, the token
-    /// column. `integer` is the dialect's 64-bit type.
-    pub(super) fn apply_script(&self, limits: &str, integer: &str) -> Script {
-        let (table, token) = (self.table.quoted(), self.token.quoted());
+    /// Starts the script that creates the triggers, with their limits in its header.
+    pub(super) fn apply_script(&self, limits: &str) -> Script {
+        let table = self.table.quoted();
         let head = format!("fencepost: triggers that refuse stale writes to {table}.\n{limits}");
-        let mut script = Script::new(self.dialect, head);
+        Script::new(self.dialect, head)
+    }
+
+    /// Adds the token column, if requested. `integer` is the dialect's 64-bit type.
+    pub(super) fn add_column_step(&self, script: &mut Script, integer: &str) {
+        let (table, token) = (self.table.quoted(), self.token.quoted());
         if self.adds_column {
             script.add_step(
                 "Each row carries the token of its last write; 0 if no holder has written it yet.",
                 format!("ALTER TABLE {table} ADD COLUMN {token} {integer} NOT NULL DEFAULT 0"),
             );
         }
-        script
     }
 
     /// The header of the script that drops the triggers.

@@ -2,7 +2,7 @@
 
 use fencepost_core::guard::EqualTokens;
 
-use super::{Dialect, Enforcement, EnforcementError, Script, UnnamedToken, name::Name};
+use super::{Deletes, Dialect, Enforcement, EnforcementError, Script, UnnamedToken, name::Name};
 
 /// A table of marks, for data whose own tables cannot change. Its triggers ensure that a mark never falls,
 /// keeps its issuer and is never deleted.
@@ -150,6 +150,7 @@ pub(super) fn enforcement_of(
         .token_column("token")?
         .key(&["resource"])
         .map(|plan| plan.equal_tokens(EqualTokens::MayWriteAgain))
+        .map(|plan| plan.deletes(Deletes::Refuse))
 }
 
 /// Column types that compare names byte for byte.

@@ -15,6 +15,34 @@ DO -- This fails if a tool joins the lines, which would turn the script into a c
 
 DROP PROCEDURE IF EXISTS `fencepost_accounts_check`;
 
+-- Stops here, and changes nothing, if an omitted option would weaken the installed triggers.
+DELIMITER //
+CREATE PROCEDURE `fencepost_accounts_check`()
+BEGIN
+  IF instr(lower((SELECT action_statement FROM information_schema.triggers
+    WHERE trigger_schema = DATABASE() AND trigger_name = CAST('fencepost_accounts_update' AS BINARY))), 'old.`fencing_token`') = 0 THEN
+    SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'fencepost: the installed triggers are for another token column; name the column with --token-column';
+  END IF;
+  IF instr(lower((SELECT action_statement FROM information_schema.triggers
+    WHERE trigger_schema = DATABASE() AND trigger_name = CAST('fencepost_accounts_update' AS BINARY))), '(old.`id`') = 0
+    OR instr(lower((SELECT action_statement FROM information_schema.triggers
+    WHERE trigger_schema = DATABASE() AND trigger_name = CAST('fencepost_accounts_update' AS BINARY))), 'new.`id`)') = 0 THEN
+    SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'fencepost: the installed triggers are for another key; name its columns with --key';
+  END IF;
+  IF instr(lower((SELECT action_statement FROM information_schema.triggers
+    WHERE trigger_schema = DATABASE() AND trigger_name = CAST('fencepost_accounts_update' AS BINARY))), ' <= old.') > 0 THEN
+    SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'fencepost: the installed triggers refuse equal tokens; repeat --equal-tokens refuse, or pass --equal-tokens allow';
+  END IF;
+END
+//
+DELIMITER ;
+
+CALL `fencepost_accounts_check`();
+
+DROP PROCEDURE `fencepost_accounts_check`;
+
+DROP PROCEDURE IF EXISTS `fencepost_accounts_check`;
+
 -- Stops here, before any trigger is created, unless the table's engine has transactions (MyISAM and Aria keep the
 -- rows that a refused statement wrote first), the columns have the right types, the key is unique, and no foreign
 -- key deletes or moves rows.

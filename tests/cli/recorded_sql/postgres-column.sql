@@ -27,6 +27,20 @@ BEGIN
     RAISE EXCEPTION USING MESSAGE = 'fencepost: there is no table ' || '"public"."accounts"',
       HINT = 'Names are case-sensitive. Name a table outside of public as SCHEMA.NAME.';
   END IF;
+  IF strpos((SELECT prosrc FROM pg_catalog.pg_proc
+    WHERE oid = (SELECT tgfoid FROM pg_catalog.pg_trigger WHERE tgrelid = '"public"."accounts"'::regclass AND tgname = 'zz_fencepost_2_update')), 'OLD."fencing_token"') = 0 THEN
+    RAISE EXCEPTION USING MESSAGE = 'fencepost: the installed triggers are for another token column; name the column with --token-column';
+  END IF;
+  IF strpos((SELECT prosrc FROM pg_catalog.pg_proc
+    WHERE oid = (SELECT tgfoid FROM pg_catalog.pg_trigger WHERE tgrelid = '"public"."accounts"'::regclass AND tgname = 'zz_fencepost_2_update')), '(OLD."id"') = 0
+    OR strpos((SELECT prosrc FROM pg_catalog.pg_proc
+    WHERE oid = (SELECT tgfoid FROM pg_catalog.pg_trigger WHERE tgrelid = '"public"."accounts"'::regclass AND tgname = 'zz_fencepost_2_update')), 'NEW."id")') = 0 THEN
+    RAISE EXCEPTION USING MESSAGE = 'fencepost: the installed triggers are for another key; name its columns with --key';
+  END IF;
+  IF strpos((SELECT prosrc FROM pg_catalog.pg_proc
+    WHERE oid = (SELECT tgfoid FROM pg_catalog.pg_trigger WHERE tgrelid = '"public"."accounts"'::regclass AND tgname = 'zz_fencepost_2_update')), ' <= OLD.') > 0 THEN
+    RAISE EXCEPTION USING MESSAGE = 'fencepost: the installed triggers refuse equal tokens; repeat --equal-tokens refuse, or pass --equal-tokens allow';
+  END IF;
   IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = '"public"."accounts"'::regclass
     AND attname = 'id' AND NOT attisdropped AND attnum > 0 AND attgenerated = '') THEN
     RAISE EXCEPTION USING MESSAGE = 'fencepost: column ' || 'id'

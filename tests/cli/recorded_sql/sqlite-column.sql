@@ -26,13 +26,16 @@ DROP TABLE IF EXISTS temp.fencepost_check;
 
 -- The constraints below check the table. The name of the one that fails says what is wrong.
 CREATE TEMP TABLE fencepost_check (
-  fault_0 CONSTRAINT "the token column must be INTEGER NOT NULL and not generated; --add-column creates it" CHECK (NOT fault_0),
-  fault_1 CONSTRAINT "a column of the key is generated, so that triggers cannot read it; name another key with --key" CHECK (NOT fault_1),
-  fault_2 CONSTRAINT "REPLACE could remove rows by a partial or an expression index, which triggers cannot follow; make it a plain unique index" CHECK (NOT fault_2),
-  fault_3 CONSTRAINT "the columns of --key or --unique are not a primary key, nor a unique key" CHECK (NOT fault_3),
-  fault_4 CONSTRAINT "REPLACE could remove rows by a unique key that is not named by --key or --unique" CHECK (NOT fault_4),
-  fault_5 CONSTRAINT "a unique index has another collation than its column; declare the collation on the column" CHECK (NOT fault_5),
-  fault_6 CONSTRAINT "the table of marks is for other columns; use the earlier --key and --token-column, or migrate that table" CHECK (NOT fault_6));
+  fault_0 CONSTRAINT "the installed triggers are for another token column; name the column with --token-column" CHECK (NOT fault_0),
+  fault_1 CONSTRAINT "the installed triggers are for another key; name its columns with --key" CHECK (NOT fault_1),
+  fault_2 CONSTRAINT "the installed triggers refuse equal tokens; repeat --equal-tokens refuse, or pass --equal-tokens allow" CHECK (NOT fault_2),
+  fault_3 CONSTRAINT "the token column must be INTEGER NOT NULL and not generated; --add-column creates it" CHECK (NOT fault_3),
+  fault_4 CONSTRAINT "a column of the key is generated, so that triggers cannot read it; name another key with --key" CHECK (NOT fault_4),
+  fault_5 CONSTRAINT "REPLACE could remove rows by a partial or an expression index, which triggers cannot follow; make it a plain unique index" CHECK (NOT fault_5),
+  fault_6 CONSTRAINT "the columns of --key or --unique are not a primary key, nor a unique key" CHECK (NOT fault_6),
+  fault_7 CONSTRAINT "REPLACE could remove rows by a unique key that is not named by --key or --unique" CHECK (NOT fault_7),
+  fault_8 CONSTRAINT "a unique index has another collation than its column; declare the collation on the column" CHECK (NOT fault_8),
+  fault_9 CONSTRAINT "the table of marks is for other columns; use the earlier --key and --token-column, or migrate that table" CHECK (NOT fault_9));
 
 WITH indexes (name, partial, columns) AS (
   SELECT i.name, i.partial, (SELECT group_concat(coalesce(lower(name), ''), char(10))
@@ -47,6 +50,10 @@ unique_keys (name, partial, columns) AS (
         char(40), ''), char(41), ''), char(91), ''), char(93), ''), char(96), ''),
       -length('where' || i.columns || 'isnotnull')) = 'where' || i.columns || 'isnotnull'), i.columns FROM indexes AS i)
 INSERT INTO temp.fencepost_check SELECT
+  instr(lower((SELECT sql FROM main.sqlite_master WHERE type = 'trigger' AND name = 'fencepost_accounts_update' COLLATE NOCASE)), 'old."fencing_token"') = 0,
+  instr(lower((SELECT sql FROM main.sqlite_master WHERE type = 'trigger' AND name = 'fencepost_accounts_update' COLLATE NOCASE)), '(old."id"') = 0
+    OR instr(lower((SELECT sql FROM main.sqlite_master WHERE type = 'trigger' AND name = 'fencepost_accounts_update' COLLATE NOCASE)), 'new."id")') = 0,
+  instr(lower((SELECT sql FROM main.sqlite_master WHERE type = 'trigger' AND name = 'fencepost_accounts_update' COLLATE NOCASE)), ' <= old.') > 0,
   NOT EXISTS (SELECT 1 FROM pragma_table_xinfo('accounts', 'main') WHERE name = 'fencing_token' COLLATE NOCASE
     AND upper(type) IN ('INTEGER', 'INT', 'BIGINT') AND "notnull" AND NOT hidden),
   EXISTS (SELECT 1 FROM pragma_table_xinfo('accounts', 'main') WHERE hidden AND name COLLATE NOCASE IN ('id')),

@@ -7,6 +7,7 @@ mod deleted_rows;
 mod group_releases;
 mod limits;
 mod odd_names;
+mod omitted_options;
 mod page;
 mod races;
 mod refused;

@@ -1,6 +1,8 @@
 //! Applying a script again repairs installed triggers, and keeps the marks.
 
-use fencepost_guards::enforcement::{Dialect, Enforcement, GuardTableScript, TriggerRefusal};
+use fencepost_guards::enforcement::{
+    Deletes, Dialect, Enforcement, GuardTableScript, TriggerRefusal,
+};
 
 use super::{
     Session, TestDatabase, on_each_database,
@@ -131,7 +133,7 @@ on_each_database! {
         let (_database, mut session) = TestDatabase::guarded(dialect, "policy", |plan| plan).await;
         session.apply(&keeping_marks(dialect, "accounts").apply().unwrap()).await.unwrap();
         session.all(&["DELETE FROM accounts WHERE id = 1"]).await;
-        session.apply(&Enforcement::of_table(dialect, "accounts").unwrap().apply().unwrap()).await.unwrap();
+        session.apply(&keeping_marks(dialect, "accounts").deletes(Deletes::Refuse).apply().unwrap()).await.unwrap();
         assert_eq!(session.refused("DELETE FROM accounts").await, TriggerRefusal::Delete);
     }
 }

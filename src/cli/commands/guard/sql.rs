@@ -31,7 +31,8 @@ CREATEROLE, and then set their passwords, as docs/guards/login.md shows. Here, -
 With the triggers of --table, a statement fails as a whole if its token is lower than that of a row, \
 whatever its WHERE clause says: \"fencepost: stale fencing token: presented 5, required 7\" (SQLSTATE \
 ZF001). Statements that set no token (ZF002; not in MySQL and MariaDB, see --unnamed-token), DELETEs (ZF003) \
-and changes of the key (ZF004) fail, too.
+and changes of the key (ZF004) fail, too. The script stops if it omits --token-column, --key, --equal-tokens or \
+--deletes, and the installed triggers have another value than the default. To change such a value, name the new one.
 
 Examples:
   fencepost guard sql --dialect postgres --guard-table fencing_marks --no-triggers --idle-timeout 30s
@@ -85,18 +86,13 @@ pub(crate) struct Args {
     /// exactly as written, including case. Put a part that contains a dot or a double quote in double quotes
     #[arg(long, value_name = "NAME")]
     table: Option<String>,
-    /// Column that holds the token: a bigint, not null
-    #[arg(long, value_name = "COLUMN", default_value = "fencing_token")]
-    token_column: String,
+    /// Column that holds the token: a bigint, not null [default: fencing_token]
+    #[arg(long, value_name = "COLUMN")]
+    token_column: Option<String>,
     /// Primary key of the table, as columns separated by commas. Its columns cannot be changed afterwards,
-    /// because the row would lose its mark
-    #[arg(
-        id = "key-columns",
-        long = "key",
-        value_name = "COLUMNS",
-        default_value = "id"
-    )]
-    key: String,
+    /// because the row would lose its mark [default: id]
+    #[arg(id = "key-columns", long = "key", value_name = "COLUMNS")]
+    key: Option<String>,
     /// Columns of another unique key, separated by commas; repeat the option for each key. SQLite needs them,
     /// because its REPLACE deletes rows that conflict in any unique key
     #[arg(long, value_name = "COLUMNS")]
@@ -105,16 +101,17 @@ pub(crate) struct Args {
     #[arg(long)]
     add_column: bool,
     /// Whether to accept a token that equals that of the row, as a holder needs that writes more than once
-    #[arg(long, value_name = "POLICY", default_value = "allow")]
-    equal_tokens: Policy,
+    /// [default: allow]
+    #[arg(long, value_name = "POLICY")]
+    equal_tokens: Option<Policy>,
     /// Whether to accept an UPDATE that does not set the token column [default: refuse; in MySQL and MariaDB,
     /// whose triggers cannot detect this, allow unless equal tokens are refused]
     #[arg(long, value_name = "POLICY")]
     unnamed_token: Option<Policy>,
     /// Whether to refuse a DELETE, or to accept it and keep the mark of the row. With the mark, a new row
-    /// with the same key needs a token that is not lower
-    #[arg(long, value_name = "POLICY", default_value = "refuse")]
-    deletes: DeletePolicy,
+    /// with the same key needs a token that is not lower [default: refuse]
+    #[arg(long, value_name = "POLICY")]
+    deletes: Option<DeletePolicy>,
     /// Create a table of marks with this name, usually fencing_marks, for fenced transactions. An existing
     /// table keeps its marks and gets the triggers. With --require-fence or --fence-function, it must exist
     #[arg(long, value_name = "NAME")]
@@ -395,17 +392,26 @@ fn scripts(args: &Args) -> Result<Vec<Script>, EnforcementError> {
 }
 
 fn plan(args: &Args, dialect: Dialect, table: &str) -> Result<Enforcement, EnforcementError> {
-    let mut plan = Enforcement::of_table(dialect, table)?
-        .token_column(&args.token_column)?
-        .key(&Enforcement::columns(&args.key)?)?
-        .equal_tokens(match args.equal_tokens {
+    // The script checks the options that are not set here against the installed triggers.
+    let mut plan = Enforcement::of_table(dialect, table)?;
+    if let Some(column) = &args.token_column {
+        plan = plan.token_column(column)?;
+    }
+    if let Some(columns) = &args.key {
+        plan = plan.key(&Enforcement::columns(columns)?)?;
+    }
+    if let Some(policy) = args.equal_tokens {
+        plan = plan.equal_tokens(match policy {
             Policy::Allow => EqualTokens::MayWriteAgain,
             Policy::Refuse => EqualTokens::Once,
-        })
-        .deletes(match args.deletes {
+        });
+    }
+    if let Some(policy) = args.deletes {
+        plan = plan.deletes(match policy {
             DeletePolicy::Refuse => Deletes::Refuse,
             DeletePolicy::KeepMark => Deletes::KeepMark,
         });
+    }
     for columns in &args.unique {
         plan = plan.unique(&Enforcement::columns(columns)?)?;
     }

@@ -6,6 +6,7 @@
 use crate::enforcement::{
     Deletes, Enforcement, Script,
     name::{Name, Table},
+    omitted_options::{self, Installed},
     plan::join_columns,
     sql_file::sql,
 };
@@ -39,7 +40,8 @@ pub(super) fn preflight(plan: &Enforcement, script: &mut Script) {
             join_columns(&keys, ", ", Name::quoted)
         ),
     );
-    let mut checks = check_columns(plan);
+    let mut checks = omitted_options::checks(plan, &installed(plan));
+    checks.extend(check_columns(plan));
     checks.extend(check_keys(plan, &index));
     if plan.deletes == Deletes::KeepMark {
         checks.push(check_marks(plan));
@@ -70,6 +72,31 @@ fn arguments(table: &Table) -> String {
     format!("{}, {}", table.name().literal(), schema(table))
 }
 
+/// The quoted name of the table's database file.
+fn file(table: &Table) -> String {
+    table
+        .schema()
+        .map_or_else(|| "main".to_owned(), Name::quoted)
+}
+
+fn installed(plan: &Enforcement) -> Installed {
+    let object = |kind, part| {
+        let (file, name) = (
+            file(&plan.table),
+            plan.table.related_table(part).name().literal(),
+        );
+        format!(
+            "(SELECT sql FROM {file}.sqlite_master WHERE type = '{kind}' AND name = {name} COLLATE NOCASE)"
+        )
+    };
+    Installed {
+        update_text: object("trigger", "update"),
+        has_keep_trigger: format!("EXISTS {}", object("trigger", "keep")),
+        has_delete_trigger: format!("EXISTS {}", object("trigger", "delete")),
+        has_marks_table: format!("EXISTS {}", object("table", "marks")),
+    }
+}
+
 fn check_columns(plan: &Enforcement) -> Vec<Check> {
     let columns = format!(
         "SELECT 1 FROM pragma_table_xinfo({})",
@@ -95,12 +122,11 @@ fn check_columns(plan: &Enforcement) -> Vec<Check> {
 }
 
 fn run_queries(plan: &Enforcement, queries: &[String]) -> String {
-    let file = plan.table.schema();
     sql!(
         "check.sql",
         table_name = plan.table.name().literal(),
         schema_name = schema(&plan.table),
-        schema = file.map_or_else(|| "main".to_owned(), Name::quoted),
+        schema = file(&plan.table),
         queries = queries.join(",\n"),
     )
 }

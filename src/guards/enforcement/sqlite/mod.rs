@@ -34,7 +34,8 @@ const TRIGGERS: [&str; 7] = [
 ];
 
 pub(super) fn apply(plan: &Enforcement) -> Script {
-    let mut script = plan.apply_script(LIMITS, "INTEGER");
+    let mut script = plan.apply_script(LIMITS);
+    plan.add_column_step(&mut script, "INTEGER");
     checks::preflight(plan, &mut script);
     plan.drop_triggers(&mut script, &TRIGGERS);
     if plan.deletes == Deletes::KeepMark {

@@ -5,8 +5,44 @@ use crate::enforcement::{
     Deletes, Enforcement, Script,
     mysql::{run_procedure, schema},
     name::{Name, Table},
-    sql_file::sql,
+    omitted_options::{self, Installed},
+    sql_file::{join_blocks, sql},
 };
+
+/// This must come before the script adds the token column, because each statement commits.
+pub(super) fn omitted_options(plan: &Enforcement, script: &mut Script) {
+    let schema = schema(&plan.table);
+    let name = |part| plan.table.related_table(part).name().literal();
+    // The catalog may ignore case, but the tables `Orders` and `orders` have different triggers.
+    let trigger = |part| {
+        format!(
+            "FROM information_schema.triggers\n  WHERE trigger_schema = {schema} AND trigger_name = CAST({} AS BINARY)",
+            name(part)
+        )
+    };
+    let installed = Installed {
+        update_text: format!("(SELECT action_statement {})", trigger("update")),
+        has_keep_trigger: format!("EXISTS (SELECT 1 {})", trigger("keep")),
+        has_delete_trigger: format!("EXISTS (SELECT 1 {})", trigger("delete")),
+        has_marks_table: format!(
+            "EXISTS (SELECT 1 FROM information_schema.tables WHERE table_schema = {schema} AND table_name = {})",
+            name("marks")
+        ),
+    };
+    let checks = omitted_options::checks(plan, &installed).into_iter();
+    let checks = join_blocks(checks.map(|(message, condition)| {
+        sql!(
+            "check_omitted.sql",
+            message = message,
+            condition = condition
+        )
+    }));
+    if !checks.is_empty() {
+        let why = "Stops here, and changes nothing, if an omitted option would weaken the installed triggers.";
+        let body = format!("BEGIN\n  {}\nEND", checks.replace('\n', "\n  "));
+        run_procedure(&plan.table, script, why, &body);
+    }
+}
 
 pub(super) fn run(plan: &Enforcement, script: &mut Script) {
     run_procedure(

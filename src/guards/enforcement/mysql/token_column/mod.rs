@@ -40,7 +40,9 @@ pub(in crate::enforcement) fn apply(plan: &Enforcement) -> Script {
         EqualTokens::MayWriteAgain => format!("{LIMITS}\n{UNNAMED}"),
         EqualTokens::Once => LIMITS.to_owned(),
     };
-    let mut script = plan.apply_script(&limits, "BIGINT");
+    let mut script = plan.apply_script(&limits);
+    checks::omitted_options(plan, &mut script);
+    plan.add_column_step(&mut script, "BIGINT");
     checks::run(plan, &mut script);
     let marks = match plan.deletes {
         Deletes::Refuse => String::new(),

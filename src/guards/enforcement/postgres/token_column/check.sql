@@ -5,12 +5,14 @@
 -- From PostgreSQL 18 on, a column with attnotnull can still have NULL in old rows, if its constraint is NOT VALID.
 -- The checks of the owners refuse names that another role has taken, because it could change those objects later.
 --
--- Blocks: ../checks/exists.sql, check_key_column.sql, ../checks/heirs.sql, ../checks/lacks_key.sql, check_renamed.sql.
+-- Blocks: ../checks/exists.sql, check_omitted.sql, check_key_column.sql, ../checks/heirs.sql, ../checks/lacks_key.sql,
+-- check_renamed.sql.
 
 DECLARE
   culprit text;
 BEGIN
   {check_exists}
+  {check_omitted}
   {check_key_columns}
   IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = {table}::regclass
     AND attname = {token_name} AND NOT attisdropped AND attnum > 0 AND atttypid = 'bigint'::regtype AND attnotnull

@@ -10,6 +10,7 @@ use super::{checks, create_function, do_block, regclass};
 use crate::enforcement::{
     Deletes, Enforcement, Script, UnnamedToken,
     name::Name,
+    omitted_options::{self, Installed},
     sql_file::{block_if, join_blocks, sql},
 };
 
@@ -35,7 +36,8 @@ const KEEP: &str = "zz_fencepost_6_keep";
 const FUNCTIONS: [&str; 5] = ["named", "update", "insert", "delete", "keep"];
 
 pub(in crate::enforcement) fn apply(plan: &Enforcement) -> Script {
-    let mut script = plan.apply_script(LIMITS, "bigint");
+    let mut script = plan.apply_script(LIMITS);
+    plan.add_column_step(&mut script, "bigint");
     script.add_step(
         "Stops here, and changes nothing, unless the triggers can guard this table.",
         do_block(&check(plan)),
@@ -79,11 +81,38 @@ fn check(plan: &Enforcement) -> String {
         function_names = functions.join(", "),
         marks_name = marks.name().literal(),
         check_exists = checks::exists(&plan.table),
+        check_omitted = check_omitted(plan),
         check_key_columns = join_blocks(key_columns.map(check_key_column)),
         check_heirs = checks::heirs(&plan.table, UPDATE),
         lacks_key = checks::lacks_key(&regclass(&plan.table), &plan.key_names(), plan.key.len()),
         check_renamed = block_if(plan.deletes == Deletes::KeepMark, check_renamed),
     )
+}
+
+fn check_omitted(plan: &Enforcement) -> String {
+    let table = regclass(&plan.table);
+    let trigger = |name| {
+        format!(
+            "FROM pg_catalog.pg_trigger WHERE tgrelid = {table}::regclass AND tgname = '{name}'"
+        )
+    };
+    let installed = Installed {
+        update_text: format!(
+            "(SELECT prosrc FROM pg_catalog.pg_proc\n  WHERE oid = (SELECT tgfoid {}))",
+            trigger(UPDATE)
+        ),
+        has_keep_trigger: format!("EXISTS (SELECT {})", trigger(KEEP)),
+        has_delete_trigger: format!("EXISTS (SELECT {})", trigger(DELETE)),
+        has_marks_table: format!("to_regclass({}) IS NOT NULL", regclass(&plan.marks_table())),
+    };
+    let checks = omitted_options::checks(plan, &installed).into_iter();
+    join_blocks(checks.map(|(message, condition)| {
+        sql!(
+            "check_omitted.sql",
+            message = message,
+            condition = condition
+        )
+    }))
 }
 
 fn insert(plan: &Enforcement, script: &mut Script) {
