@@ -33,7 +33,7 @@ export interface Session {
   /** The driver's pool or connection. */
   client?: object;
   /** The transaction of libSQL. */
-  tx?: { commit?(): Promise<void>; rollback?(): Promise<void> };
+  tx?: { commit?: () => Promise<void>; rollback?: () => Promise<void> };
   run?: unknown;
   /** Every query of a handle begins here. */
   prepareQuery?(query: { sql?: unknown }, ...rest: unknown[]): unknown;
