@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, thread};
 
-use fencepost_issuer::Machine;
+use fencepost_issuer::{Level, Machine};
 use fencepost_server::{
     config::{Config, Sources},
     node::{Hosting, Listeners, Node},
@@ -115,6 +115,8 @@ fn assert_continues(cluster: &RecordedCluster) {
     let number = |token: &Value| token.as_str().unwrap().parse::<u64>().unwrap();
     let mut last_token = number(&cluster.report["status"]["last_token"]);
     let mut grants = cluster.reported("grants").to_vec();
+    // Releases before 0.2.0 report no level.
+    let mut level = cluster.report["status"]["level"].as_u64().unwrap_or(0);
     // The nodes are killed after each round. The names sort after those of the recorded grants.
     for resource in ["today/1", "today/2"] {
         let nodes = cluster.start(&NODES);
@@ -135,8 +137,9 @@ fn assert_continues(cluster: &RecordedCluster) {
         }
         assert_same_history(cluster);
         // The second round opens the same data at the newest level.
-        let finalized = shell.json("cluster finalize");
-        assert_eq!(finalized["already"], resource == "today/2", "{finalized}");
+        let (finalized, newest) = (shell.json("cluster finalize"), Level::NEWEST.get().into());
+        assert_eq!(finalized["already"], level == newest, "{finalized}");
+        level = newest;
 
         let token = number(&shell.json(&format!("acquire {resource} --ttl 1h"))["token"]);
         assert!(token > last_token, "{token} after {last_token}");
@@ -182,7 +185,7 @@ fn assert_same_history(cluster: &RecordedCluster) {
 }
 
 /// Objects may have new fields. Everything else must be equal, except the values of the fields in `varying`.
-fn assert_kept(old: &Value, new: &Value, varying: &[&str]) {
+pub(crate) fn assert_kept(old: &Value, new: &Value, varying: &[&str]) {
     assert!(
         is_kept(old, new, varying),
         "recorded: {old:#}\ntoday: {new:#}"

@@ -11,6 +11,7 @@ mod guards;
 mod interface;
 mod join;
 mod known_cluster;
+mod levels;
 mod recorded_cluster;
 mod records;
 mod shared_lock;

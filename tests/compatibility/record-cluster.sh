@@ -12,6 +12,8 @@ if (($# != 4)); then
     echo "usage: $0 BINARY IP TERM|KILL ARCHIVE" >&2
     exit 2
 fi
+# shellcheck source=tests/compatibility/await.sh
+source "$(dirname "$0")/await.sh"
 binary=$(realpath "$1") ip=$2 signal=$3 archive=$(realpath "$4")
 work=$(mktemp -d)
 trap 'jobs -pr | xargs -r kill -KILL; wait; rm -rf "$work"' EXIT
@@ -26,18 +28,6 @@ if [[ $("$binary" acquire --help) == *" --take-over"* ]]; then take_over=(--take
 json() { "$binary" "$@" --output json; }
 acquire() { json acquire "$1" --holder "$2" "${take_over[@]}" --ttl "${3:-24h}" | jq -r .token; }
 
-# await FILTER COMMAND...: waits until the JSON of the command passes the filter of jq.
-await() {
-    local deadline=$((SECONDS + 60))
-    until json "${@:2}" | jq -e "$1" >/dev/null; do
-        if ((SECONDS > deadline)); then
-            echo "'${*:2}' did not show $1 within 60 s" >&2
-            exit 1
-        fi
-        sleep 0.05
-    done
-}
-
 start() {
     local args=(serve --node-id "$1" --data-dir "node-$1" --issuer orders --audit-log "node-$1.audit"
         --listen "$ip:1710$1" --peer-listen "$ip:1720$1" --http-listen "$ip:1730$1"
@@ -50,7 +40,7 @@ start() {
 # enqueue RESOURCE HOLDER POSITION
 enqueue() {
     "$binary" acquire "$1" --holder "$2" "${take_over[@]}" --ttl 24h --wait 24h &
-    await ".queue == $3" inspect "$1"
+    await shows ".queue == $3" inspect "$1"
 }
 
 # Every kind of command, on resources with this prefix.
@@ -66,7 +56,7 @@ use_locks() {
     json guard admit "$1/revoked" "$token" --once
     json revoke "$1/revoked" "$token" --now --reason maintenance
     acquire "$1/expired" anna 100ms
-    await .free inspect "$1/expired"
+    await shows .free inspect "$1/expired"
     json acquire "$1/held" --holder impatient --wait 100ms || (($? == 3))
     token=$(acquire "$1/handed-over" anna)
     enqueue "$1/handed-over" next 1
@@ -91,7 +81,7 @@ replace_node() {
 
 exec >/dev/null
 for id in 1 2 3; do FENCEPOST_JOIN=false start "$id" --peers "1=$ip:17201,2=$ip:17202,3=$ip:17203"; done
-await .leader status
+await shows .leader status
 use_locks snapshot
 # The new membership is in the snapshot of one archive, and in the log of the other.
 if [[ $signal == TERM ]]; then replace_node; fi
@@ -102,7 +92,7 @@ enqueue queue mia 1
 enqueue queue zoe 2
 enqueue queue ben 3
 until json status | jq -e '.applied_index > 105'; do acquire filler anna; done
-await 'all(.nodes[]; .own.snapshot_index > 0)' cluster status
+await shows 'all(.nodes[]; .own.snapshot_index > 0)' cluster status
 enqueue queue tom 4
 enqueue queue eva 5
 if [[ $signal == KILL ]]; then replace_node; fi

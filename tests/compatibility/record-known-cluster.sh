@@ -9,24 +9,14 @@ if (($# != 3)); then
     echo "usage: $0 BINARY IP ARCHIVE" >&2
     exit 2
 fi
+# shellcheck source=tests/compatibility/await.sh
+source "$(dirname "$0")/await.sh"
 binary=$(realpath "$1") ip=$2 archive=$(realpath "$3")
 work=$(mktemp -d)
 trap 'jobs -pr | xargs -r kill -KILL; wait; rm -rf "$work"' EXIT
 cd "$work"
 unset "${!FENCEPOST_@}"
 export FENCEPOST_FREE_SPACE_FLOOR=0 FENCEPOST_LOG_LEVEL=error FENCEPOST_HTTP_LISTEN=$ip:0
-
-# await COMMAND...: repeats the command until it succeeds.
-await() {
-    local deadline=$((SECONDS + 60))
-    until "$@"; do
-        if ((SECONDS > deadline)); then
-            echo "'$*' did not succeed within 60 s" >&2
-            exit 1
-        fi
-        sleep 0.05
-    done
-}
 
 # start ID DIRECTORY
 start() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Records a release. BINARY is a build of COMMIT. It needs git, jq, tar, gzip and cmp.
+# Records a release. BINARY is a debug build of COMMIT. It needs git, jq, tar, gzip and cmp.
 #
 #   releases/COMMIT   gets what the release stores. If another release has the same file, same-as.txt names that file.
 #   last_release      is replaced with what the release offers: its interfaces, its chart and its programs.
@@ -25,6 +25,8 @@ network=127.63.$((16#${commit:0:2}))
 ./record-cluster.sh "$binary" "$network.2" KILL "$stored/killed.tar.gz"
 ./record-known-cluster.sh "$binary" "$network.3" "$stored/known-cluster.tar.gz"
 ./record-shared-lock.sh "$binary" "$network.4" "$stored/shared-lock.json"
+./record-level.sh "$binary" "$network.5" finalized "$stored/finalized.tar.gz"
+./record-level.sh "$binary" "$network.6" not-finalized "$stored/not-finalized.tar.gz"
 ./record-guards.sh "$binary" "$stored"
 # The keys are only for tests, and the certificates must not expire.
 "$binary" cluster init --issuer prod --days 36500 --dir "$work/prod" {a,b,c}.test >/dev/null
@@ -48,7 +50,7 @@ git -C ../.. archive --output "$offered/deploy.tar.gz" "$commit" deploy/{helm,mo
 ./record-programs.sh "$commit" "$offered/programs.tar.gz"
 ln -s "$binary" "$work/fencepost"
 git -C ../.. archive "$commit" src | tar -xC "$work"
-FENCEPOST_RECORD=$work cargo test --manifest-path ../../Cargo.toml --test compatibility -- interface::
+FENCEPOST_RECORD=$work ../system/run --test compatibility -- interface::
 
 # tests/support/releases.rs reads this list.
 for file in "$stored"/*; do
@@ -63,4 +65,4 @@ done
 mv "$stored" "releases/$commit"
 rm -rf last_release breaks
 mv "$offered" last_release
-sed -i '/^#/!,$d' breaks.toml
+sed -i '/^#/!Q' breaks.toml

@@ -1,4 +1,4 @@
-//! A copy of a cluster that `record-cluster.sh` has packed.
+//! A copy of a cluster that `record-cluster.sh` or `record-level.sh` has packed.
 
 use std::{fs::File, net::TcpListener, path::Path};
 

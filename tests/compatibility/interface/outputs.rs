@@ -360,7 +360,7 @@ fn secured_session(limits: &str) -> Session {
     let token = shell.text("token");
     let (token, hash) = token.trim().split_once('\n').unwrap();
     let rules = format!(
-        "[ops]\ncertificates = ['ops']\noperate = true\n\
+        "[ops]\ncertificates = ['ops']\noperate = true\nhold = ['a', 'b']\n\
          [app]\ntokens = ['{hash}']\nread = ['a']\nhold = ['a']\nadmit = ['a']\n{limits}"
     );
     fs::write(shell.path("access.toml"), rules).unwrap();
@@ -415,6 +415,33 @@ fn shared_clusters_keep_their_fields() {
     session.run("revoke --caller", "revoke --caller app --yes --now");
     session.run("revoke --prefix, no match", "revoke --prefix a --yes");
     assert_nothing_vanished("json-callers.txt", &session.offered);
+}
+
+#[test]
+fn revocations_and_minimum_holds_keep_their_fields() {
+    let mut session = secured_session("");
+    session.run("cluster finalize", "cluster finalize");
+    let token = &session.shell.json("acquire a -H anna --take-over --ttl 1h")["token"];
+    let _waiting = session
+        .shell
+        .start(&format!("revoke a {token} --reason test"));
+    block_until("the revocation is pending", || {
+        session.shell.json("inspect a")["grant"]["revocation"].is_object()
+    });
+    session.run("inspect, revoked", "inspect a");
+    session.run("renew, revoked", &format!("renew a {token} -H anna"));
+    session.run("release, revoked", &format!("release a {token} -H anna"));
+
+    session.shell.text("hold b --at-least 1h -- true");
+    let token = &session.run("inspect, finished", "inspect b")["grant"]["token"];
+    session.run("revoke, finished", &format!("revoke b {token}"));
+    block_until("the last revocation is in the audit log", || {
+        let lines = session.shell.audit_lines("audit");
+        let mut commands = lines.iter().map(|line| &line["command"]);
+        commands.any(|it| it["op"] == "begin_revocation" && it["resource"] == "b")
+    });
+    session.add_audit_lines("audit", &["entry"]);
+    assert_nothing_vanished("json-revocations.txt", &session.offered);
 }
 
 #[test]
