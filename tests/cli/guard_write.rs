@@ -185,7 +185,7 @@ async fn input_from_a_replaced_version_of_the_file_is_refused() {
     let (_directory, file) = old_file().await;
     for (redirection, write, input) in [
         ("<report", "report -- cat", "standard input"),
-        ("<report", "report -- touch ran", "standard input"),
+        ("<report", "report -- cat /dev/stdin", "standard input"),
         ("<link", "report -- cat", "standard input"),
         ("<report", "link -- cat", "standard input"),
         ("3<report", "report -- sh -c 'cat <&3'", "file descriptor 3"),
@@ -200,6 +200,10 @@ async fn input_from_a_replaced_version_of_the_file_is_refused() {
         assert!(run.stderr.contains("Let the command open the file"));
         file.assert_only("newer\n");
     }
+    let empty =
+        "$WRITE report -- true; { $WRITE report -- echo newer; $WRITE report -- cat; } <report";
+    file.expect(3, 6, empty).await;
+    file.assert_only("newer\n");
 }
 
 #[tokio::test]
@@ -215,6 +219,7 @@ async fn other_input_is_accepted() {
         // Bash puts a text that does not fit into a pipe into a deleted file.
         r#"TMPDIR=$PWD; $WRITE report -- tail -1 <<<"$(seq 99999; echo new)""#,
         "{ $WRITE report -- echo newer; $WRITE report -- sed s/er// report; } 3<report",
+        "{ read _; $WRITE report -- echo newer; $WRITE report -- sed s/er// report; } <report",
     ] {
         let script = format!("$WRITE report -- echo old; {script}");
         file.expect(0, 6, &script).await;

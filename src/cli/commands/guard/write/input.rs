@@ -1,46 +1,59 @@
-//! Refuses a command that reads a replaced version of the file.
+//! Refuses the output of a command that has read a replaced version of the file.
 //!
 //! With `< FILE`, the shell opens the file before `hold` waits for the lock. If another holder replaces the file meanwhile, the
-//! command would read the old version, and its output would undo that holder's update.
+//! command reads the old version, and its output would undo that holder's update. A command may also inherit such a descriptor
+//! and never use it, as under `flock FILE`. So inotify watches whether it reads the file or opens it again, as through
+//! `/dev/stdin`. Older kernels report no `splice`, which moves the descriptor's position instead.
 //!
-//! Only Linux shows which name an open file had, in `/proc`. A pipe does not show where its content comes from.
+//! Only Linux shows which name an open file had. Nothing shows an `mmap`, and a pipe does not show where its content comes from.
 
 use std::{
-    ffi::OsString,
-    fs,
-    os::unix::fs::MetadataExt as _,
+    fs, io,
+    os::{fd::OwnedFd, unix::fs::MetadataExt as _},
     path::{Path, PathBuf},
 };
 
+use rustix::{fs::inotify, io::ioctl_fionread};
+
 use crate::output::exit::{CommandResult, Failure, REFUSED};
 
-const STANDARD_INPUT: u32 = 0;
+/// The replaced versions of the file that the command inherits.
+pub(super) struct ReplacedInputs(Vec<ReplacedInput>);
 
-/// The descriptors that the command inherits of replaced versions of the file.
-pub(super) struct ReplacedInputs(Vec<u32>);
+struct ReplacedInput {
+    descriptor: String,
+    position: Option<String>,
+    /// `None` if a read would go unnoticed, so that the input counts as read.
+    reads: Option<OwnedFd>,
+}
 
 impl ReplacedInputs {
     /// Call this after raising the mark, because the commit notices each later replacement. `file` has no symbolic links.
-    pub(super) fn of(file: &Path) -> Self {
+    pub(super) fn watch(file: &Path) -> Self {
         let entries = fs::read_dir("/proc/self/fd").into_iter().flatten();
-        let replaced = entries.flatten().filter_map(|entry| {
-            is_replaced_version(&entry.path(), file)?.then_some(())?;
-            entry.file_name().to_str()?.parse().ok()
+        let replaced = entries
+            .flatten()
+            .filter(|entry| is_replaced_version(&entry.path(), file) == Some(true));
+        let inputs = replaced.map(|entry| {
+            let descriptor = entry.file_name().to_string_lossy().into_owned();
+            ReplacedInput {
+                position: position(&descriptor),
+                reads: watch_reads(&entry.path()).ok().flatten(),
+                descriptor,
+            }
         });
-        Self(replaced.collect())
+        Self(inputs.collect())
     }
 
-    /// Refuses standard input, and another descriptor that an argument names or that has been read. Others may only carry a
-    /// lock, as with `flock FILE`. So call this before and after the command.
-    pub(super) fn refuse_if_used(&self, file: &Path, command: &[OsString]) -> CommandResult {
-        let is_used = |&&descriptor: &&u32| {
-            descriptor == STANDARD_INPUT
-                || is_named(descriptor, command)
-                || has_been_read(descriptor)
+    pub(super) fn refuse_if_read(&self, file: &Path) -> CommandResult {
+        let is_read = |input: &&ReplacedInput| {
+            let reads = input.reads.as_ref();
+            reads.is_none_or(|events| ioctl_fionread(events) != Ok(0))
+                || position(&input.descriptor) != input.position
         };
-        let input = match self.0.iter().find(is_used) {
+        let input = match self.0.iter().find(is_read).map(|it| &*it.descriptor) {
             None => return Ok(()),
-            Some(&STANDARD_INPUT) => "standard input".to_owned(),
+            Some("0") => "standard input".to_owned(),
             Some(descriptor) => format!("file descriptor {descriptor}"),
         };
         let file = file.display();
@@ -48,9 +61,30 @@ impl ReplacedInputs {
             "{file} was not written: {input} is an outdated version of it, which was replaced after the shell had opened it"
         );
         Err(Failure::new(REFUSED, message).hint(
-            "Let the command open the file: pass its name as an argument, or put the redirection inside `sh -c '...'`.",
+            "Let the command open the file: remove the redirection and pass the file's name, or put it inside `sh -c '...'`.",
         ))
     }
+}
+
+/// Returns `None` for an empty file, because a read without bytes causes no event.
+fn watch_reads(descriptor: &Path) -> io::Result<Option<OwnedFd>> {
+    if fs::metadata(descriptor)?.len() == 0 {
+        return Ok(None);
+    }
+    let events = inotify::init(inotify::CreateFlags::CLOEXEC)?;
+    inotify::add_watch(
+        &events,
+        descriptor,
+        inotify::WatchFlags::ACCESS | inotify::WatchFlags::OPEN,
+    )?;
+    Ok(Some(events))
+}
+
+/// All processes that have inherited a descriptor share its position.
+fn position(descriptor: &str) -> Option<String> {
+    let state = fs::read_to_string(format!("/proc/self/fdinfo/{descriptor}")).ok()?;
+    let position = state.lines().find_map(|line| line.strip_prefix("pos:"));
+    position.map(str::to_owned)
 }
 
 /// Linux appends ` (deleted)` to the path of an open file that has lost its name. Returns `None` if the path is unknown.
@@ -66,21 +100,4 @@ fn is_replaced_version(descriptor: &Path, file: &Path) -> Option<bool> {
             // A file may really have this name.
             && identity(&shown) != identity(descriptor),
     )
-}
-
-/// Opening `/dev/fd/3` does not move the position of descriptor 3.
-fn is_named(descriptor: u32, command: &[OsString]) -> bool {
-    let path = format!("/fd/{descriptor}");
-    command.iter().any(|argument| {
-        let text = argument.to_string_lossy();
-        let mut after_path = text.split(&path).skip(1);
-        after_path.any(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
-    })
-}
-
-/// All processes that have inherited a descriptor share its position.
-fn has_been_read(descriptor: u32) -> bool {
-    let state = fs::read_to_string(format!("/proc/self/fdinfo/{descriptor}")).unwrap_or_default();
-    let position = state.lines().find_map(|line| line.strip_prefix("pos:"));
-    position.is_some_and(|bytes| bytes.trim() != "0")
 }

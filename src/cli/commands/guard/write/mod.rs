@@ -1,9 +1,10 @@
 //! `fencepost guard write`: replaces a file with the output of a command, unless the token is stale.
 //!
-//! [`token`] finds the token, [`input`] refuses outdated input, [`command`] runs the command, and [`Replacement`] keeps the
+//! [`token`] finds the token, `input` refuses outdated input on Linux, [`command`] runs the command, and [`Replacement`] keeps the
 //! file and its mark.
 
 mod command;
+#[cfg(target_os = "linux")]
 mod input;
 mod token;
 
@@ -13,7 +14,6 @@ use fencepost_core::{guard::Refusal, sequencer::Sequencer};
 use fencepost_guards::file::FileError;
 use fencepost_guards::file::plain::{ReplaceError, Replacement};
 
-use self::input::ReplacedInputs;
 use crate::os::stop_signals::StopSignals;
 use crate::output::exit::{
     self, Failure, REFUSED, UNAVAILABLE, UNEXPECTED, UNKNOWN_OUTCOME, USAGE,
@@ -28,8 +28,8 @@ which may read the old file. If the command succeeds and no newer holder has beg
 standard output replaces the file in one atomic step. The file keeps its mode.
 
 Let the command open the old file. With `< FILE`, the shell opens it before the lock is held. On Linux, the \
-write is then refused if another holder has replaced the file in between. A pipe from the file is not noticed, and can \
-lose an update.
+write is refused if the command reads a version that another holder has replaced since then. A pipe from the file is \
+not noticed, and can lose an update.
 
 The mark is in .FILE.fencepost-mark, and ties the file to one resource and one issuer. An older copy of it admits \
 stale writers, so add .*.fencepost-* to .gitignore. This is for the processes of one machine, not for network \
@@ -61,12 +61,13 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
     caller::runtime()?.block_on(async {
         let begun = Replacement::begin(&args.file, &sequencer).await;
         let mut replacement = begun.map_err(explain)?;
-        let inputs = ReplacedInputs::of(replacement.path());
-        inputs.refuse_if_used(&args.file, &args.command)?;
+        #[cfg(target_os = "linux")]
+        let inputs = input::ReplacedInputs::watch(replacement.path());
         let append = |bytes: &[u8]| replacement.append(bytes).map_err(explain);
         let mut signals = StopSignals::listen()?;
         command::run(&args.command, &mut signals, append).await?;
-        inputs.refuse_if_used(&args.file, &args.command)?;
+        #[cfg(target_os = "linux")]
+        inputs.refuse_if_read(&args.file)?;
         // A commit waits only for the file's lock, before it replaces anything.
         tokio::select! {
             biased;
