@@ -6,7 +6,18 @@ from contextlib import contextmanager
 from typing import Any
 
 import pytest
-from sqlalchemy import Engine, ForeignKey, bindparam, event, orm, select, text, update
+from sqlalchemy import (
+    Engine,
+    ForeignKey,
+    bindparam,
+    event,
+    insert,
+    lambda_stmt,
+    orm,
+    select,
+    text,
+    update,
+)
 from sqlalchemy.exc import OperationalError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Mapped, ORMExecuteState, Session, mapped_column, relationship
@@ -109,13 +120,32 @@ def with_listener(session: Session) -> Any:
     return load(session, query.execution_options(hides_paid=True))
 
 
-def with_cached_statement(session: Session) -> Any:
-    def query(is_paid: int) -> Any:
-        return FIRST.options(orm.selectinload(Customer.orders.and_(Order.is_paid == is_paid)))
+def cached(query: Callable[[int], Any]) -> Callable[[Session], Any]:
+    """SQLAlchemy has compiled the statement with another value."""
 
-    with Session(session.get_bind()) as earlier:
-        load(earlier, query(1))
-    return load(session, query(0))
+    def prepare(session: Session) -> Any:
+        with Session(session.get_bind()) as earlier:
+            load(earlier, query(1))
+        return load(session, query(0))
+
+    return prepare
+
+
+def selected(is_paid: int) -> Any:
+    return FIRST.options(orm.selectinload(Customer.orders.and_(Order.is_paid == is_paid)))
+
+
+def joined_in_lambda(is_paid: int) -> Any:
+    query = FIRST.join(Customer.orders).options(orm.contains_eager(Customer.orders))
+    return lambda_stmt(lambda: query.where(Order.is_paid == is_paid))
+
+
+def selected_in_lambda(is_paid: int) -> Any:
+    return lambda_stmt(
+        lambda: select(Customer).options(
+            orm.selectinload(Customer.orders.and_(Order.is_paid == is_paid))
+        )
+    )
 
 
 def after_refresh(loader: str) -> Callable[[Session], Any]:
@@ -125,6 +155,14 @@ def after_refresh(loader: str) -> Callable[[Session], Any]:
         return customer
 
     return refresh
+
+
+def after_expiry(session: Session) -> Any:
+    """The options still have a filter, but the value has none."""
+    customer = load(session, FIRST.options(orm.joinedload(Customer.orders.and_(UNPAID))))
+    session.expire(customer, ["orders"])
+    assert customer.orders
+    return customer
 
 
 def orders(customer: Any) -> Any:
@@ -165,8 +203,9 @@ CASES: dict[str, tuple[Callable[[Session], Any], Callable[[Any], Any]]] = {
         for name in LOADERS
         for propagates in (False, True)
     },
+    "expired": (after_expiry, orders),
     "listener": (with_listener, orders),
-    "cached statement": (with_cached_statement, orders),
+    "cached statement": (cached(selected), orders),
     "parameter": (
         lambda session: load(
             session,
@@ -193,6 +232,15 @@ CASES: dict[str, tuple[Callable[[Session], Any], Callable[[Any], Any]]] = {
             .one()
         ),
         orders,
+    ),
+    "lambda": (cached(selected_in_lambda), orders),
+    "contains_eager, lambda": (cached(joined_in_lambda), orders),
+    "recursion": (
+        with_options(
+            orm.selectinload(Customer.sponsored.and_(Customer.credit == 0), recursion_depth=2),
+            query=FIRST,
+        ),
+        lambda customer: [(each.id, ids(each.sponsored)) for each in customer.sponsored],
     ),
     "two classes": (
         with_options(
@@ -471,6 +519,45 @@ def test_query_that_writes_does_not_run_again(db: Database, session: Session) ->
 
 
 @only("sqlite")
+def test_inserted_object_keeps_its_filter(db: Database, session: Session) -> None:
+    db.run("INSERT INTO orders VALUES (6, 4, 0), (7, 4, 1)")
+    query = insert(Customer).returning(Customer)
+    query = query.options(orm.selectinload(Customer.orders.and_(UNPAID)))
+    customer = session.scalars(query, [{"id": key, "credit": 0} for key in (4, 5)]).all()[0]
+    with fenced(session, fence(5)):
+        assert orders(customer) == [6]
+
+
+@only("sqlite")
+def test_repeated_query_overwrites_no_change(db: Database, session: Session) -> None:
+    session.autoflush = False
+    customer = load(session, JOINED.execution_options(populate_existing=True))
+    with fenced(session, fence(5)):
+        customer.credit = 7
+        assert orders(customer) == [1, 3]
+    assert db.run("SELECT credit FROM customers WHERE id = 1") == [7]
+
+
+@only("sqlite")
+@pytest.mark.parametrize("is_polymorphic", [False, True])
+def test_subclass_keeps_the_filter_of_a_dictionary(session: Session, is_polymorphic: bool) -> None:
+    class Person(orm.declarative_base()):  # type: ignore[misc]
+        __table__ = Customer.__table__
+        __mapper_args__: Any = {"polymorphic_on": "credit", "polymorphic_identity": 0}  # noqa: RUF012
+
+    class Buyer(Person):
+        __mapper_args__: Any = {"polymorphic_identity": 1}  # noqa: RUF012
+        orders = relationship(Order, collection_class=orm.attribute_keyed_dict("id"), viewonly=True)
+
+    kind = orm.with_polymorphic(Person, [Buyer])
+    query = select(kind if is_polymorphic else Buyer).filter_by(id=1)
+    attribute = (kind.Buyer if is_polymorphic else Buyer).orders
+    buyer = load(session, query.options(orm.selectinload(attribute.and_(UNPAID))))
+    with fenced(session, fence(5)):
+        assert sorted(buyer.orders) == [1, 3]
+
+
+@only("sqlite")
 def test_merged_value_keeps_its_filter(engine: Engine, session: Session) -> None:
     with Session(engine) as earlier:
         customer = session.merge(load(earlier, JOINED), load=False)
@@ -493,6 +580,41 @@ def test_loader_of_the_mapping_does_not_replace_a_filtered_value(
     with fenced(session, fence(5)):
         assert load(session, query) is customer
         assert orders(customer) == [1, 3]
+
+
+@only("sqlite")
+@pytest.mark.parametrize("lazy", ["joined", "selectin"])
+def test_loader_of_the_mapping_does_not_drop_criteria(session: Session, lazy: Any) -> None:
+    class Eager(orm.declarative_base()):  # type: ignore[misc]
+        __table__ = Customer.__table__
+        orders = relationship(Order, lazy=lazy, viewonly=True)
+
+    query = select(Eager).filter_by(id=1)
+    customer = load(session, query.options(orm.with_loader_criteria(Order, UNPAID)))
+    with fenced(session, fence(5)):
+        assert load(session, query) is customer
+        assert orders(customer) == [1, 3]
+
+
+@only("sqlite")
+@pytest.mark.parametrize("filters", ["option", "criteria", "join"])
+def test_filtered_values_are_reloaded_together(engine: Engine, filters: str) -> None:
+    query = {
+        "option": CUSTOMERS.options(orm.joinedload(Customer.orders.and_(UNPAID))),
+        "criteria": CUSTOMERS.options(
+            orm.joinedload(Customer.orders), orm.with_loader_criteria(Order, UNPAID)
+        ),
+        "join": CUSTOMERS.outerjoin(Customer.orders.and_(UNPAID)).options(
+            orm.contains_eager(Customer.orders)
+        ),
+    }[filters]
+    statements = []
+    with Session(engine, expire_on_commit=False) as session:
+        customers = session.scalars(query).unique().all()
+        event.listen(engine, "before_cursor_execute", lambda *_: statements.append(1))
+        with fenced(session, fence(5)):
+            assert [*map(orders, customers)] == [[1, 3], [4], []]
+    assert len(statements) == 2
 
 
 @only("sqlite")

@@ -23,6 +23,7 @@ from sqlalchemy.orm import (
     MANYTOONE,
     InstanceState,
     LoaderCallableStatus,
+    LoaderCriteriaOption,
     Mapper,
     PassiveFlag,
     Session,
@@ -43,7 +44,7 @@ _LATE_LOADERS = ("_load_for_path", "_load_via_child", "_load_via_parent")
 
 @dataclass(slots=True)
 class _Note:
-    # A value without a filter has no source. Its note keeps the guard's queries from filtering it.
+    # A value that a lazy load restores has no source. Its note keeps other filters away from it.
     source: Source | None
     # While the guard has expired the value: the loaded columns of each member, by its key.
     members: dict[object, dict[str, object]] | None = None
@@ -227,16 +228,19 @@ def note_loaded(state: InstanceState[Any], context: Any, names: Collection[str] 
     if not (_notes(state) or has_options(context)):
         return
     is_refresh = context.refresh_state is state
-    loads = loads_of(context, state.mapper, keeps_options=is_refresh or names is None)
+    run, criteria = _running.get(), _kept_criteria(state)
+    repeats_criteria = bool(run and criteria) and _has_all(context, criteria)
+    keeps_options = is_refresh or names is None or repeats_criteria
+    loads = loads_of(context, state.mapper, keeps_options=keeps_options)
     for name in {*loads, *_notes(state)}:
         if names is not None and name not in names:
             continue
         note, load = _notes(state).get(name), loads.get(name)
-        if note and note.is_expired and not _may_fill(note, load, is_refresh):
-            _take_back(state, name, names)
+        if note and note.is_expired and not _may_fill(state, context, note, load):
+            _take_back(state, context, name, names)
         elif load:
             source = load.source
-            if note and note.is_expired and note.source and (run := _running.get()):
+            if note and note.is_expired and note.source and run:
                 run.promised.append((state, name, note))
                 source = note.source
             # In a refresh, the loaders that need a second query ignore their criteria.
@@ -245,20 +249,34 @@ def note_loaded(state: InstanceState[Any], context: Any, names: Collection[str] 
             _set_note(state, name, _Note(source) if source else None)
 
 
-def _may_fill(note: _Note, load: Load | None, is_refresh: bool) -> bool:
+def _may_fill(state: InstanceState[Any], context: Any, note: _Note, load: Load | None) -> bool:
     """Returns whether a query may load a value that the guard has expired."""
     run = _running.get()
-    if note.source is None:
-        return not ((run or is_refresh) and load and load.source)
     if load is None:
-        return False
-    return load.source is not None and run.source is note.source if run else load.is_explicit
+        return note.source is None
+    if note.source:
+        return load.source is not None and run.source is note.source if run else load.is_explicit
+    if load.source:
+        return not run and context.refresh_state is not state
+    return (load.is_explicit and not run) or _has_all(context, _kept_criteria(state))
 
 
-def _take_back(state: InstanceState[Any], name: str, names: Collection[str] | None) -> None:
+def _kept_criteria(state: InstanceState[Any]) -> list[object]:
+    """Returns the `with_loader_criteria` that SQLAlchemy applies to the object's lazy loads."""
+    return [option for option in state.load_options if isinstance(option, LoaderCriteriaOption)]
+
+
+def _has_all(context: Any, options: Sequence[object]) -> bool:
+    return {*map(id, options)} <= {*map(id, context.propagated_loader_options)}
+
+
+def _take_back(
+    state: InstanceState[Any], context: Any, name: str, names: Collection[str] | None
+) -> None:
     """Without the guard's expiry, the query would have left this attribute alone."""
-    state.dict.pop(name, None)
-    if isinstance(names, set):  # Further rows of a join fill the attributes in this set.
+    # In a refresh, further rows of a join still append to the collection, so it must stay alive.
+    context.attributes[_NOTES, state, name] = state.dict.pop(name, None)
+    if isinstance(names, set):  # In other queries, they fill the attributes in this set.
         names.discard(name)
     _add_loaders(state)
 

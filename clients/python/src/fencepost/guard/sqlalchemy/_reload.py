@@ -24,7 +24,7 @@ def reload(session: Session) -> None:
     expire_all(session)
     with session.no_autoflush, own_queries():
         load_filtered(session, [state for _, state, _ in loaded])
-        for query in [*_batch_queries([state for state in states if state.expired])]:
+        for query in _batch_queries(states):
             session.execute(query).unique().all()
         # A batch omits deferred columns, and the rows that a filter of the application hides.
         for row, state, names in loaded:
@@ -48,7 +48,8 @@ def _batch_queries(states: Sequence[InstanceState[Any]]) -> Iterator[Executable]
         fits = not state.load_options or state.load_path.path == (state.mapper,)
         if fits and state.identity_token is None:
             groups[state.mapper, state.load_options].append(state)
-    for (mapper, options), group in groups.items():
+    for (mapper, options), members in groups.items():
+        group = [state for state in members if state.expired]  # An earlier query loads others.
         query = select(mapper).options(*options)
         if len(group) > 1 and (not options or is_complete(query)):
             yield from in_batches(query, mapper, group)

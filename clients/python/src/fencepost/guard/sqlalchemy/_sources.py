@@ -35,7 +35,7 @@ class _Root(NamedTuple):
 class Source:
     """A query that has loaded filtered values. Without arguments, it cannot run again."""
 
-    statement: object = None
+    statement: Any = None
     # This is set if the filter is in the options, so that it needs no part of the statement.
     root: _Root | None = None
     parameters: Mapping[str, Any] = field(default_factory=dict)
@@ -47,7 +47,7 @@ class Source:
         queries: list[Select[Any]] = []
         if self.root and self._by_keys is not None:
             queries += in_batches(self._by_keys, self.root.mapper, states)
-        elif isinstance(self.statement, Select) and not _writes(self.statement):
+        elif _only_reads(self.statement):
             queries.append(self.statement)
         for query in queries:
             session.execute(
@@ -115,6 +115,7 @@ def _loads(context: Any, mapper: Mapper[Any], keeps_options: bool) -> Iterator[t
     for path, option in options.items():
         if dict(option.strategy or ()).get("query_expression") and mapper.isa(path[-1].parent):
             yield path[-1].key, Load(_source(context, root), is_explicit=True)
+    has_parameters = context.params and not context.refresh_state
     for relationship in mapper.relationships:
         own = [option for path, option in options.items() if path[-1] is relationship]
         wildcards = (
@@ -133,7 +134,7 @@ def _loads(context: Any, mapper: Mapper[Any], keeps_options: bool) -> Iterator[t
         keeps_criteria = (
             keeps_options
             and relationship.direction is not MANYTOONE
-            and not (context.params and any(strategy in _JOINED for strategy in strategies))
+            and not (has_parameters and any(strategy in _JOINED for strategy in strategies))
         )
         if any("eager_from_alias" in option.local_opts for option in own) or not all(
             option.propagate_to_loaders for option in criteria
@@ -176,11 +177,13 @@ def _source(context: Any, mapper: Mapper[Any] | None) -> Source:
             kept = context.propagated_loader_options
             root = _Root(mapper, kept, compiled.current_path, compiled.default_compile_options)
         options = {**query._execution_options, **context.execution_options}
+        # An INSERT may have a list.
+        parameters = context.params if isinstance(context.params, Mapping) else {}
         context.attributes[Source, mapper] = Source(
             # A refresh needs its object, and a streamed result may not fit into memory.
             None if context.refresh_state or context.yield_per else query,
             root,
-            {**getattr(query, "_params", {}), **(context.params or {})},
+            {**getattr(query, "_params", {}), **parameters},
             {name: value for name, value in options.items() if _is_of_application(name)},
             {name: value for name, value in context.bind_arguments.items() if name != "clause"},
         )
@@ -195,8 +198,12 @@ def _is_of_application(option: object) -> bool:
     return option not in ("autoflush", "stream_results", "yield_per")
 
 
-def _writes(statement: Select[Any]) -> bool:
-    return any(getattr(part, "is_dml", False) for part in visitors.iterate(statement))
+def _only_reads(statement: object) -> bool:
+    """Returns whether a statement is a SELECT without a write in a CTE. Text could be anything."""
+    query = getattr(statement, "_resolved", statement)  # This unwraps a `lambda_stmt`.
+    if not isinstance(query, Select):
+        return False
+    return not any(getattr(part, "is_dml", False) for part in visitors.iterate(query))
 
 
 def in_batches(

@@ -111,7 +111,7 @@ def watch_of(handle: Handle) -> Watch:
 
 
 def _partners(handle: Handle) -> list[Any]:
-    alive = (partner for each in getattr(handle, _PARTNERS, ()) if (partner := each()) is not None)
+    alive = (partner for each in vars(handle).get(_PARTNERS, ()) if (partner := each()) is not None)
     return [partner for partner in alive if not getattr(partner, "closed", False)]
 
 
