@@ -21,7 +21,7 @@ final class JdbcStack implements Stack {
 
   /** Runs the commands on standard input. */
   public static void main(String[] args) throws Exception {
-    String limit = Stack.url().startsWith("jdbc:sqlite:") ? "\twrites-after-refusal" : "";
+    String limit = Stack.url().startsWith("jdbc:mariadb:") ? "\tcommit-after-refusal" : "";
     Interpreter.run(
         new JdbcStack(DriverManager.getConnection(Stack.url())),
         "ready\thidden-savepoints" + limit);

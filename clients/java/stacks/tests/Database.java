@@ -126,9 +126,33 @@ record Database(String dialect, String url) {
     assertEquals(0, process.waitFor());
     try (Connection connection = connect();
         var statement = connection.createStatement()) {
+      if (dialect.startsWith("m")) {
+        for (String sql : statements(script)) {
+          statement.execute(sql);
+        }
+        return;
+      }
       // In SQLite, only this method runs several statements, and only the shell knows dot commands.
       statement.executeUpdate(script.replace("\n.", "\n-- ."));
     }
+  }
+
+  /** Splits a script as the client of MySQL does. */
+  private static List<String> statements(String script) {
+    var statements = new ArrayList<String>();
+    var pending = new StringBuilder();
+    String delimiter = ";";
+    for (String line : script.lines().filter(text -> !text.startsWith("--")).toList()) {
+      if (line.startsWith("DELIMITER ")) {
+        delimiter = line.substring("DELIMITER ".length());
+      } else if (line.endsWith(delimiter)) {
+        statements.add(pending + line.substring(0, line.length() - delimiter.length()));
+        pending.setLength(0);
+      } else {
+        pending.append(line).append('\n');
+      }
+    }
+    return statements;
   }
 
   /** Another holder adds 10. */

@@ -139,6 +139,6 @@ class JpaComparison extends Comparison {
   @Override
   boolean mayRefuse(String message) {
     return contended && message.contains("get it from its entity")
-        || caught && message.contains("has failed");
+        || caught && (message.contains("has failed") || message.contains("cannot commit"));
   }
 }

@@ -168,6 +168,9 @@ class JpaDetachedTest {
     String message =
         assertThrows(TransactionMisuseException.class, () -> save(wallet)).getMessage();
     assertTrue(message.contains("Wallet." + property), message);
+    for (String advice : List.of("bulk update", "recomputed", "find the entity again", "UPDATE")) {
+      assertTrue(message.contains(advice), message);
+    }
   }
 
   @ParameterizedTest

@@ -4,16 +4,18 @@ import static fencepost.stacks.tests.Database.token;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.guard.FencedBlock;
+import fencepost.guard.JdbcGuard;
 import fencepost.guard.JpaGuard;
 import fencepost.guard.StaleTokenException;
 import fencepost.guard.TransactionMisuseException;
 import jakarta.persistence.Entity;
+import jakarta.persistence.EntityNotFoundException;
 import jakarta.persistence.Id;
 import jakarta.persistence.PersistenceException;
 import java.io.IOException;
+import java.sql.Connection;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
@@ -124,12 +126,90 @@ class JpaTest {
     open("postgresql");
     Account account = loadEarlier();
     List<Entry> old = account.entries;
-    database.deposit(token(1));
+    database.execute("INSERT INTO entries VALUES (2, 1)");
     FencedBlock<RuntimeException> block = () -> old.add(Entry.of(1, account));
     assertThrows(TransactionMisuseException.class, () -> guard.fenced(session, token(5), block));
     assertEquals(1, database.mark());
     guard.fenced(session, token(5), () -> account().entries.add(Entry.of(1, account())));
+    assertEquals(2, database.entries());
+  }
+
+  @Test
+  void unchangedCollectionOutlastsTheRefreshOfItsOwner() throws Exception {
+    open("postgresql");
+    Account account = loadEarlier();
+    List<Entry> held = account.entries;
+    database.deposit(token(1));
+    guard.fenced(session, token(5), () -> held.add(Entry.of(1, account)));
+    assertEquals(110, account.balance);
     assertEquals(1, database.entries());
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"postgresql", "postgresql&autosave=always", "mariadb", "sqlite", "h2"})
+  void commitFailsIfARefusalHasUndoneAWriteOrPrecedesOne(String driver) throws Exception {
+    open(driver);
+    database.deposit(token("stale", 6));
+    Runnable refused =
+        () ->
+            assertThrows(
+                StaleTokenException.class,
+                () -> guard.fenced(session, token("stale", 5), () -> {}));
+    Runnable write = () -> guard.fenced(session, token(5), () -> account().balance += 1);
+    Runnable invalid =
+        () -> assertThrows(RuntimeException.class, () -> guard.raiseMark(session, null));
+    List<List<Runnable>> programs =
+        List.of(
+            List.of(write, refused),
+            List.of(write, session::flush, refused),
+            List.of(write, session::flush, refused, invalid),
+            List.of(() -> session.persist(Entry.of(1, null)), refused),
+            List.of(() -> session.doWork(connection -> Database.add(connection, 1)), invalid),
+            List.of(refused, () -> account().balance += 1));
+    for (List<Runnable> program : programs) {
+      session.beginTransaction();
+      program.forEach(Runnable::run);
+      assertThrows(PersistenceException.class, session.getTransaction()::commit);
+      assertEquals(110, database.balance());
+      assertEquals(0, database.entries());
+    }
+    session.beginTransaction();
+    write.run();
+    session.getTransaction().commit();
+    assertEquals(111, database.balance());
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"postgresql", "sqlite"})
+  void transactionWithoutWritesCommitsAfterARefusal(String driver) throws Exception {
+    open(driver);
+    database.deposit(token(6));
+    session.beginTransaction();
+    account();
+    assertThrows(StaleTokenException.class, () -> guard.raiseMark(session, token(5)));
+    session.getTransaction().commit();
+    guard.fenced(session, token(6), () -> account().balance += 1);
+    assertEquals(111, database.balance());
+  }
+
+  @ParameterizedTest
+  @ValueSource(
+      strings = {
+        "postgresql&options=-c%20lock_timeout=50",
+        "mariadb&sessionVariables=innodb_lock_wait_timeout=0"
+      })
+  void commitFailsAfterASwallowedLockTimeout(String driver) throws Exception {
+    open(driver);
+    try (Connection holder = database.connect()) {
+      holder.setAutoCommit(false);
+      new JdbcGuard().raiseMark(holder, token(5));
+      session.beginTransaction();
+      account().balance += 1;
+      session.flush();
+      assertThrows(PersistenceException.class, () -> guard.raiseMark(session, token(6)));
+      assertThrows(PersistenceException.class, session.getTransaction()::commit);
+    }
+    assertEquals(100, database.balance());
   }
 
   @Test
@@ -184,8 +264,7 @@ class JpaTest {
       session.beginTransaction();
       change.accept(account);
       assertThrows(TransactionMisuseException.class, () -> guard.raiseMark(session, token(5)));
-      assertTrue(session.getTransaction().getRollbackOnly());
-      session.getTransaction().rollback();
+      assertThrows(PersistenceException.class, session.getTransaction()::commit);
       session.beginTransaction().commit();
       assertEquals(100, database.balance());
       assertEquals(0, database.entries());
@@ -243,6 +322,18 @@ class JpaTest {
     database.execute("DELETE FROM accounts");
     assertThrows(PersistenceException.class, () -> guard.fenced(session, token(5), () -> {}));
     assertNull(guard.fencedCall(session, token(5), this::account));
+  }
+
+  @Test
+  void commitFailsAfterASwallowedErrorForADeletedRow() throws Exception {
+    open("postgresql");
+    loadEarlier();
+    database.execute("DELETE FROM accounts");
+    session.beginTransaction();
+    session.persist(Entry.of(1, null));
+    assertThrows(EntityNotFoundException.class, () -> guard.raiseMark(session, token(5)));
+    assertThrows(PersistenceException.class, session.getTransaction()::commit);
+    assertEquals(0, database.entries());
   }
 
   @ParameterizedTest

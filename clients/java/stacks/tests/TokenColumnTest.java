@@ -14,6 +14,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** GuardedTable requires the triggers of {@code guard sql --table}. */
 @Timeout(120)
@@ -46,7 +47,8 @@ class TokenColumnTest {
   private void assertMissingTriggers(String name) {
     String message =
         assertThrows(SQLException.class, () -> write(new GuardedTable(name), 99)).getMessage();
-    String command = "fencepost guard sql --dialect " + database.dialect() + " --table " + name;
+    String dialect = database.dialect().replace("mariadb", "mysql");
+    String command = "fencepost guard sql --dialect " + dialect + " --table " + name;
     command += " --token-column fencing_token --key id";
     assertTrue(message.contains(command) && message.contains("withUnmappedColumn()"), message);
   }
@@ -77,11 +79,33 @@ class TokenColumnTest {
     assertGuarded(name);
   }
 
-  @Test
-  void needsNoVisibleTriggersInMySql() throws Exception {
-    open("mariadb");
+  @ParameterizedTest
+  @ValueSource(strings = {"mariadb", "mysql"})
+  void needsTriggersInEachDatabaseOfMySql(String driver) throws Exception {
+    open(driver);
     createRow(database);
-    assertGuarded("items");
+    String qualified = connection.getCatalog() + ".items";
+    assertMissingTriggers("items");
+    assertMissingTriggers(qualified);
+    assertEquals(0, database.number("SELECT balance + fencing_token FROM items"));
+    write(new GuardedTable("items").withUnmappedColumn(), 2);
+    database.addTriggers("items");
+    database.execute("CREATE VIEW shown AS SELECT * FROM items");
+    assertGuarded("items", qualified, "shown");
+    database.execute("RENAME TABLE items TO renamed");
+    Database.execute(connection, "LOCK TABLES renamed WRITE");
+    assertGuarded("renamed");
+
+    var shared = new GuardedTable("renamed");
+    write(shared, 7);
+    Database.execute(connection, "UNLOCK TABLES");
+    connection.close();
+    open(driver);
+    createRow(database);
+    database.execute("RENAME TABLE items TO renamed");
+    assertThrows(SQLException.class, () -> write(shared, 7));
+    Database.execute(connection, "CREATE TEMPORARY TABLE scratch AS SELECT * FROM renamed");
+    assertGuarded("scratch");
   }
 
   @Test

@@ -7,9 +7,9 @@ import java.sql.SQLException;
 import java.util.Collection;
 
 /**
- * Checks that a table of PostgreSQL or SQLite has the triggers of {@code fencepost guard sql
- * --table}. Without them, an ORM that saves a loaded row writes its old mark back, and a stale
- * token passes again. See "Require the triggers" in docs/reference/sql.md.
+ * Checks that a table has the triggers of {@code fencepost guard sql --table}. Without them, an ORM
+ * that saves a loaded row writes its old mark back, and a stale token passes again. See "Require
+ * the triggers" in docs/reference/sql.md.
  */
 record ColumnTriggers(Dialect dialect, String table, String column) {
   private static final String POSTGRESQL_TRIGGER =
@@ -41,6 +41,29 @@ record ColumnTriggers(Dialect dialect, String table, String column) {
       """;
 
   /**
+   * Finds a table that certainly lacks the triggers. MariaDB shows them to any writer, and MySQL
+   * only to an account with the privilege TRIGGER. The arguments are the schema and the table.
+   */
+  private static final String MYSQL_MISSING =
+      """
+      SELECT COUNT(*) FROM information_schema.tables
+      WHERE table_schema = %1$s AND table_name = %2$s AND table_type <> 'VIEW'
+      AND NOT EXISTS (SELECT 1 FROM information_schema.triggers
+        WHERE event_object_schema = %1$s AND event_object_table = %2$s
+        AND LEFT(trigger_name, 10) = 'fencepost_' AND RIGHT(trigger_name, 7) = '_update')
+      AND (LOCATE('MariaDB', VERSION()) OR CONCAT('TRIGGER ', CURRENT_USER()) IN (
+        SELECT %3$s FROM information_schema.user_privileges
+        UNION ALL SELECT %3$s FROM information_schema.schema_privileges WHERE table_schema = %1$s
+        UNION ALL SELECT %3$s FROM information_schema.table_privileges
+        WHERE table_schema = %1$s AND table_name = %2$s))
+      """;
+
+  private static final String MYSQL_GRANT =
+      "CONCAT(privilege_type, ' ', REPLACE(grantee, '''', ''))";
+
+  private static final int MYSQL_ACCESS_DENIED = 1227;
+
+  /**
    * Returns the condition for the UPDATE. It is false for a view in PostgreSQL, and in SQLite for
    * an attached table whose name has no schema. {@link #check} also finds the triggers of those.
    */
@@ -48,17 +71,12 @@ record ColumnTriggers(Dialect dialect, String table, String column) {
     return dialect.isSqlite() ? inSqlite("main") : POSTGRESQL_TRIGGER.formatted("= " + relation());
   }
 
-  /** Throws unless the table, or one behind the view, has the triggers. */
+  /**
+   * Throws unless the table, or one behind the view, has the triggers. In MySQL, lock the row
+   * first: the query may take the snapshot of the caller's transaction.
+   */
   void check(Connection connection, Collection<String> key) throws SQLException {
-    String found;
-    if (!dialect.isSqlite()) {
-      found = POSTGRESQL_TRIGGER.formatted(POSTGRESQL_RELATIONS.formatted(relation()));
-    } else if (table.contains(".")) {
-      found = condition();
-    } else {
-      found = inSqlite(read(connection, SQLITE_SCHEMA.formatted(table)));
-    }
-    if (!read(connection, "SELECT CAST(" + found + " AS INTEGER)").equals("1")) {
+    if (dialect.isMySql() ? lacksInMySql(connection) : !exist(connection)) {
       throw new SQLException(
           ("%1$s has no enabled triggers that keep an ORM from writing an old token back: apply the"
                   + " output of `fencepost guard sql --dialect %2$s --table %1$s --token-column"
@@ -67,10 +85,41 @@ record ColumnTriggers(Dialect dialect, String table, String column) {
                   + " withUnmappedColumn() if no ORM maps that column")
               .formatted(
                   table,
-                  dialect.isSqlite() ? "sqlite" : "postgres",
+                  dialect.isMySql() ? "mysql" : dialect.isSqlite() ? "sqlite" : "postgres",
                   column,
                   String.join(",", key)));
     }
+  }
+
+  private boolean exist(Connection connection) throws SQLException {
+    String found;
+    if (!dialect.isSqlite()) {
+      found = POSTGRESQL_TRIGGER.formatted(POSTGRESQL_RELATIONS.formatted(relation()));
+    } else if (table.contains(".")) {
+      found = condition();
+    } else {
+      found = inSqlite(read(connection, SQLITE_SCHEMA.formatted(table)));
+    }
+    return read(connection, "SELECT CAST(" + found + " AS INTEGER)").equals("1");
+  }
+
+  private boolean lacksInMySql(Connection connection) throws SQLException {
+    int dot = table.indexOf('.');
+    String name = table.substring(dot + 1);
+    String trigger = table.substring(0, dot + 1) + "fencepost_" + name + "_update";
+    // Unlike the catalog, this takes no snapshot.
+    try {
+      Transactions.execute(connection, "SHOW CREATE TRIGGER " + dialect.quoted(trigger));
+      return false;
+    } catch (SQLException e) {
+      if (e.getErrorCode() == MYSQL_ACCESS_DENIED) {
+        return false;
+      }
+    }
+    // The name is another one after RENAME TABLE, or if it would be too long.
+    String schema = dot < 0 ? "DATABASE()" : "'" + table.substring(0, dot) + "'";
+    return !read(connection, MYSQL_MISSING.formatted(schema, "'" + name + "'", MYSQL_GRANT))
+        .equals("0");
   }
 
   private String relation() {

@@ -1,9 +1,5 @@
 package fencepost.guard;
 
-import static java.util.stream.Collectors.counting;
-import static java.util.stream.Collectors.groupingBy;
-
-import java.util.List;
 import java.util.Set;
 import org.hibernate.Hibernate;
 import org.hibernate.collection.spi.PersistentCollection;
@@ -86,8 +82,6 @@ record DetachedCollections(DetachedEntities entities) implements MergeEventListe
   /** The database may return the elements of a list without an index in any order. */
   private static Object elements(CollectionPersister persister, Object snapshot) {
     Object elements = MappedValue.elements(persister, snapshot);
-    return !persister.hasIndex() && elements instanceof List<?> bag
-        ? bag.stream().collect(groupingBy(element -> element, counting()))
-        : elements;
+    return persister.hasIndex() ? elements : MappedValue.counted(elements);
   }
 }

@@ -135,9 +135,9 @@ final class Dialect {
     return product.equals("SQLite");
   }
 
-  /** MySQL hides triggers from most accounts, and there are none for other databases. */
-  boolean showsTriggers() {
-    return isSqlite() || product.equals("PostgreSQL");
+  /** Whether {@code fencepost guard sql} has triggers for this database. */
+  boolean hasTriggers() {
+    return isMySql() || isSqlite() || product.equals("PostgreSQL");
   }
 
   /**

@@ -9,11 +9,15 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collection;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.Set;
 import java.util.TreeSet;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
@@ -23,7 +27,7 @@ import java.util.stream.Collectors;
  * triggers.
  *
  * <p>Names consist of ASCII letters, digits and underscores. They are quoted, so their case
- * matters. Instances are immutable.
+ * matters. Instances are safe to share, and in MySQL a shared one checks the triggers only once.
  */
 public final class GuardedTable {
   /** PostgreSQL truncates longer names, so that two could become one. */
@@ -35,6 +39,9 @@ public final class GuardedTable {
   private final String table;
   private final String tokenColumn;
   private final boolean isUnmapped;
+
+  /** The databases of MySQL that have passed the check of the triggers, which is slow there. */
+  private final Set<List<String>> checkedDatabases = ConcurrentHashMap.newKeySet();
 
   /** Guards {@code table} or {@code schema.table} with its BIGINT column {@code fencing_token}. */
   public GuardedTable(String table) {
@@ -54,7 +61,7 @@ public final class GuardedTable {
 
   /**
    * Declares that no ORM maps the token column, and so none writes an old token back. Otherwise the
-   * table must have the triggers, which {@link #update} checks in PostgreSQL and SQLite.
+   * table must have the triggers, which {@link #update} checks. MySQL may hide them.
    */
   public GuardedTable withUnmappedColumn() {
     return new GuardedTable(table, tokenColumn, true);
@@ -104,9 +111,15 @@ public final class GuardedTable {
                 dialect.token());
     String checks = " AND " + dialect.token() + " <= " + dialect.limit();
     var triggers = new ColumnTriggers(dialect, table, tokenColumn);
-    boolean needsTriggers = !isUnmapped && dialect.showsTriggers();
-    if (needsTriggers) {
+    boolean needsTriggers = !isUnmapped && dialect.hasTriggers();
+    if (needsTriggers && !dialect.isMySql()) {
       checks += " AND " + triggers.condition();
+    }
+    List<String> database = needsTriggers && dialect.isMySql() ? identify(connection) : null;
+    if (database != null) {
+      needsTriggers = !checkedDatabases.contains(database);
+      // The first UPDATE then writes nothing, and the check follows the read that locks the row.
+      checks += needsTriggers ? " AND FALSE" : "";
     }
     var withChecks = new ArrayList<>(parameters);
     withChecks.add(token);
@@ -145,6 +158,9 @@ public final class GuardedTable {
       }
       if (isFirst && needsTriggers) {
         triggers.check(connection, new TreeSet<>(key.keySet()));
+        if (database != null) {
+          checkedDatabases.add(database);
+        }
       }
     }
     // MySQL may count only changed rows, and a repeated write changes nothing.
@@ -154,6 +170,11 @@ public final class GuardedTable {
               + table
               + " had no effect: look for a trigger or a policy that suppresses it");
     }
+  }
+
+  /** One instance may serve several databases, as with one for each tenant. */
+  private static List<String> identify(Connection connection) throws SQLException {
+    return Arrays.asList(connection.getMetaData().getURL(), connection.getCatalog());
   }
 
   private void checkWasUnique(Connection connection, String rows, Map<String, ?> key)

@@ -90,7 +90,7 @@ public final class JdbcGuard {
           new TransactionMisuseException(
               "auto-commit is off, so fenced cannot know who commits: call raiseMark and commit"
                   + " yourself, or pass the DataSource");
-      refuse(connection, misuse);
+      refuse(connection, misuse, table.earlierWrites());
       throw misuse;
     }
     return JdbcTransaction.run(null, connection, fenced);
@@ -98,24 +98,26 @@ public final class JdbcGuard {
 
   /**
    * Raises the marks in the connection's transaction, which protects the rest of it. After a
-   * failure, the connection refuses writes until you end the transaction, except in SQLite and H2.
+   * failure, the connection refuses writes until you end the transaction, except in H2. If the
+   * rollback has undone your writes, the commit fails, except in MySQL, MariaDB and H2.
    */
   public void raiseMark(Connection connection, FencingTokens tokens) throws SQLException {
-    required("connection", connection);
+    boolean isInBlock = JdbcTransaction.find(required("connection", connection)) != null;
+    EarlierWrites writes = isInBlock ? EarlierWrites.IRRELEVANT : table.earlierWrites();
     try {
-      table.raise(connection, table.prepare(tokens), 0);
+      table.raise(connection, table.prepare(tokens), 0, writes);
     } catch (SQLException | RuntimeException e) {
-      refuse(connection, e);
+      refuse(connection, e, writes);
       throw e;
     }
   }
 
-  private static void refuse(Connection connection, Exception refusal) {
+  private static void refuse(Connection connection, Exception refusal, EarlierWrites writes) {
     JdbcTransaction open = JdbcTransaction.find(connection);
     if (open != null) {
       open.refuse(refusal);
     } else {
-      Transactions.cleanUp(refusal, () -> Transactions.discard(connection));
+      Transactions.cleanUp(refusal, () -> Transactions.discard(connection, writes));
     }
   }
 

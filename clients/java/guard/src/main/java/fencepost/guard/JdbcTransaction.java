@@ -92,7 +92,7 @@ final class JdbcTransaction {
     if (refusal == null) {
       refusal = error;
     }
-    Transactions.cleanUp(error, () -> Transactions.discard(connection));
+    Transactions.cleanUp(error, () -> Transactions.discard(connection, EarlierWrites.IRRELEVANT));
   }
 
   private Object invoke(Object proxy, Method method, Object[] arguments) throws Throwable {

@@ -14,10 +14,14 @@ import org.hibernate.engine.spi.SessionImplementor;
  * It refuses unsaved changes to them, and at a transaction's first mark to any loaded entity. It
  * also refuses to save a merged entity that would overwrite a newer value.
  *
+ * <p>It never widens a collection. If a query has fetched it and the database has further members,
+ * its next use fails.
+ *
  * <p>It does not see savepoints, so inside Spring's {@code NESTED}, use {@link SpringGuard}.
  *
  * <p>The exceptions are those of {@link JdbcGuard}, and Hibernate's. After a failure to raise a
- * mark, the transaction can only roll back, and the session is empty.
+ * mark, the session is empty, and the transaction saves nothing. Its commit fails, unless
+ * PostgreSQL or SQLite shows that it had no writes.
  */
 public final class JpaGuard {
   private final MarksTable table;
@@ -56,7 +60,7 @@ public final class JpaGuard {
     SessionMarks marks = SessionMarks.of(session);
     if (session.accessTransaction().isActive()) {
       marks.raise(session, table, tokens);
-      return marks.runBlock(session, block);
+      return marks.runBlock(session, table, block);
     }
     EntityTransaction transaction;
     try {
@@ -66,9 +70,10 @@ public final class JpaGuard {
     }
     transaction.begin();
     try {
+      marks.setBegunByBlock();
       session.doWork(Transactions::watch);
       marks.raise(session, table, tokens);
-      T result = marks.runBlock(session, block);
+      T result = marks.runBlock(session, table, block);
       // Hibernate's commit would roll back without an error.
       if (transaction.getRollbackOnly()) {
         throw TransactionMisuseException.endedInsideBlock(null);

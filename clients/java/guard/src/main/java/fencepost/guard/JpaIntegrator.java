@@ -9,8 +9,9 @@ import org.hibernate.integrator.spi.Integrator;
 import org.hibernate.service.spi.SessionFactoryServiceRegistry;
 
 /**
- * Lets {@link JpaGuard} and {@link SpringGuard} refuse the merge of an outdated entity. Hibernate
- * finds this class on the class path, so applications do not call it.
+ * Lets {@link JpaGuard} and {@link SpringGuard} refuse the merge of an outdated entity, and keep
+ * the filters of collections. Hibernate finds this class on the class path, so applications do not
+ * call it.
  */
 public final class JpaIntegrator implements Integrator {
   /** For the service loader. */
@@ -19,7 +20,8 @@ public final class JpaIntegrator implements Integrator {
   @Override
   public void integrate(
       Metadata metadata, BootstrapContext context, SessionFactoryImplementor factory) {
-    if (!isSupported()) {
+    // Hibernate Reactive casts each listener to its own interface, and no guard supports it.
+    if (!isSupported() || factory.getClass().getName().startsWith("org.hibernate.reactive.")) {
       return;
     }
     var entities = new DetachedEntities();
@@ -32,6 +34,7 @@ public final class JpaIntegrator implements Integrator {
     listeners
         .getEventListenerGroup(EventType.MERGE)
         .prependListener(new DetachedCollections(entities));
+    LoadListeners.register(listeners);
   }
 
   /** Lets Hibernate 5 start in an application that only takes locks. No guard supports it. */

@@ -1,8 +1,11 @@
 package fencepost.guard;
 
+import static java.util.stream.Collectors.counting;
+import static java.util.stream.Collectors.groupingBy;
 import static org.hibernate.bytecode.enhance.spi.LazyPropertyInitializer.UNFETCHED_PROPERTY;
 
 import java.lang.reflect.Array;
+import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -52,6 +55,12 @@ record MappedValue(Type type, Object value, SessionFactoryImplementor factory) {
     return IntStream.range(0, Array.getLength(array))
         .mapToObj(i -> new MappedValue(type, Array.get(array, i), factory))
         .toList();
+  }
+
+  /** Returns how often each member occurs in {@link #elements}. Those of a map are its entries. */
+  static Map<Object, Long> counted(Object elements) {
+    Collection<?> members = elements instanceof Map<?, ?> map ? map.entrySet() : (List<?>) elements;
+    return members.stream().collect(groupingBy(member -> member, counting()));
   }
 
   @Override

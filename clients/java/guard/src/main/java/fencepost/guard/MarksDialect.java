@@ -123,11 +123,19 @@ enum MarksDialect {
     return isMySql() && error.getErrorCode() == 1020;
   }
 
-  /** In SQLite, the triggers that protect the marks run before the statement's own condition. */
-  boolean isTriggerRefusal(SQLException error) {
-    return this == SQLITE
-        && (mentions(error, "fencepost: stale fencing token")
-            || mentions(error, "fencepost: issuer change refused"));
+  /**
+   * Returns whether the statement of SQLite or H2 has refused a token. In SQLite, the triggers that
+   * protect the marks may do that first. H2 quotes the statement in each message.
+   */
+  boolean isRefusal(SQLException error) {
+    return switch (this) {
+      case SQLITE ->
+          mentions(error, "fencepost refuses: ")
+              || mentions(error, "fencepost: stale fencing token")
+              || mentions(error, "fencepost: issuer change refused");
+      case H2 -> error.getErrorCode() == 22018;
+      case POSTGRES, MYSQL, MARIADB -> false;
+    };
   }
 
   private static boolean mentions(SQLException error, String text) {

@@ -86,13 +86,19 @@ public final class MarksTable {
     return prepared.stream().map(token -> name + " " + token.resource()).toList();
   }
 
+  /** Returns a record for one call of {@link #raise} in a transaction that the program commits. */
+  EarlierWrites earlierWrites() {
+    return new EarlierWrites(name);
+  }
+
   /**
    * Locks and raises the marks. After any exception, the caller must keep the transaction from
    * committing.
    *
    * @param timeoutSeconds the limit of each statement, if it is positive
    */
-  void raise(Connection connection, List<Sequencer> prepared, int timeoutSeconds)
+  void raise(
+      Connection connection, List<Sequencer> prepared, int timeoutSeconds, EarlierWrites writes)
       throws SQLException {
     MarksDialect dialect = MarksDialect.of(connection);
     if (connection.getAutoCommit()) {
@@ -107,8 +113,9 @@ public final class MarksTable {
           "turn off transactionReplay in MariaDB's driver: after a reconnect, it repeats the writes"
               + " of a fenced transaction even if its token is now stale");
     }
+    writes.lookBeforeRaise(connection, dialect);
     try {
-      new MarkStatements(connection, dialect, name, timeoutSeconds).raise(prepared);
+      new MarkStatements(connection, dialect, name, timeoutSeconds, writes).raise(prepared);
     } catch (SQLException e) {
       if (dialect.isMissingTable(e)) {
         throw new MissingTableException(name, dialect.migration(name), e);

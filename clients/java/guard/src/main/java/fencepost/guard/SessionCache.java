@@ -1,26 +1,22 @@
 package fencepost.guard;
 
+import fencepost.guard.CollectionReload.Action;
+import jakarta.persistence.EntityNotFoundException;
 import java.sql.Connection;
+import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Collection;
 import java.util.Collections;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import org.hibernate.CacheMode;
-import org.hibernate.Filter;
-import org.hibernate.Hibernate;
 import org.hibernate.LockMode;
-import org.hibernate.SessionFactory;
 import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.CollectionEntry;
-import org.hibernate.engine.spi.CollectionKey;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.PersistenceContext;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.Status;
-import org.hibernate.internal.FilterImpl;
 import org.hibernate.persister.collection.CollectionPersister;
 import org.hibernate.persister.entity.EntityPersister;
 
@@ -30,6 +26,7 @@ import org.hibernate.persister.entity.EntityPersister;
  *
  * <p>A refresh needs a flush, cascades, and replaces objects that the caller may hold. So a second
  * session on the same connection reads copies, and only the entities that differ are refreshed.
+ * {@link CollectionReload} keeps the filter with which a collection was loaded.
  *
  * <p>This needs Hibernate's SPI: {@code Session.isDirty} also counts new entities, and in Hibernate
  * 6 it cascades.
@@ -37,12 +34,30 @@ import org.hibernate.persister.entity.EntityPersister;
  * @param firstMark whether the transaction had no mark yet that could protect unsaved changes
  */
 record SessionCache(SessionImplementor session, boolean firstMark) {
+  /**
+   * What the comparison with the database has found.
+   *
+   * @param outdated the entities that need a refresh
+   * @param gone those of them whose row is deleted, or hidden by a filter
+   */
+  private record Findings(
+      List<Object> outdated,
+      List<Object> gone,
+      List<CollectionReload> collections,
+      Map<Object, HiddenAssociations> hidden) {
+    Findings() {
+      this(new ArrayList<>(), new ArrayList<>(), new ArrayList<>(), new IdentityHashMap<>());
+    }
+  }
+
   void reload(ReplacedValues replaced) {
     if (context().getNumberOfManagedEntities() == 0) {
       return;
     }
-    List<Object> outdated = session.doReturningWork(this::findOutdated);
-    if (outdated.isEmpty()) {
+    Findings found = session.doReturningWork(this::compare);
+    List<Object> outdated = found.outdated();
+    List<CollectionReload> collections = found.collections();
+    if (outdated.isEmpty() && collections.stream().allMatch(CollectionReload::changesNothing)) {
       return;
     }
     // A refresh would discard pending changes, so they are flushed. But Hibernate takes a value
@@ -54,65 +69,71 @@ record SessionCache(SessionImplementor session, boolean firstMark) {
     skipped.stream()
         .filter(session::contains)
         .forEach(entity -> session.setReadOnly(entity, false));
+    found.gone().stream().filter(session::contains).findFirst().ifPresent(this::throwNotFound);
+    collections.removeIf(reload -> !isInUse(reload.collection()));
     replaced.watch(
-        session, () -> outdated.stream().filter(session::contains).forEach(session::refresh));
+        session,
+        () -> {
+          outdated.stream().filter(session::contains).forEach(session::refresh);
+          collections.forEach(reload -> reload.finish(session));
+          found.hidden().forEach((entity, associations) -> associations.hideIn(session, entity));
+        });
   }
 
-  private List<Object> findOutdated(Connection connection) {
-    try (SessionImplementor copies = openCopies(connection)) {
+  /** A refresh would throw the same, but also let the owner's commit roll back without an error. */
+  private void throwNotFound(Object entity) {
+    EntityEntry entry = context().getEntry(entity);
+    throw new EntityNotFoundException(
+        "the session has read %s with the id %s before the mark, and its row is gone"
+            .formatted(entry.getEntityName(), entry.getId()));
+  }
+
+  /** The flush may have deleted a collection or its owner. */
+  private boolean isInUse(PersistentCollection<?> collection) {
+    return context().containsCollection(collection)
+        && !collection.isUnreferenced()
+        && session.contains(collection.getOwner());
+  }
+
+  private Findings compare(Connection connection) {
+    var found = new Findings();
+    try (var copies = new SessionCopies(session, connection)) {
       // Collections come first, because one query reads all their entities.
       Set<Object> owners = Collections.newSetFromMap(new IdentityHashMap<>());
       context()
           .forEachCollectionEntry(
               (collection, entry) -> {
                 if (entry.getLoadedPersister() != null
-                    && checkCollection(copies, collection, entry)) {
+                    && checkCollection(copies, collection, entry, found.collections())) {
                   owners.add(collection.getOwner());
                 }
               },
               true);
-      return Arrays.stream(context().reentrantSafeEntityEntries())
+      Arrays.stream(context().reentrantSafeEntityEntries())
           .filter(cached -> cached.getValue().isExistsInDatabase())
           .map(Map.Entry::getKey)
-          .filter(entity -> checkEntity(copies, entity) || owners.contains(entity))
-          .toList();
+          .filter(entity -> checkEntity(copies, entity, found) || owners.contains(entity))
+          .forEach(found.outdated()::add);
+      return found;
     }
-  }
-
-  /** Opens a session that sees the same rows, and uses no cache. */
-  private SessionImplementor openCopies(Connection connection) {
-    SessionImplementor copies =
-        ((SessionFactory) session.getFactory())
-            .withOptions()
-            .connection(connection)
-            .autoJoinTransactions(false)
-            .tenantIdentifier(session.getTenantIdentifierValue())
-            .statementInspector(session.getJdbcSessionContext().getStatementInspector())
-            .openSession()
-            .unwrap(SessionImplementor.class);
-    copies.setCacheMode(CacheMode.IGNORE);
-    List.copyOf(copies.getLoadQueryInfluencers().getEnabledFilterNames())
-        .forEach(copies::disableFilter);
-    for (String name : session.getLoadQueryInfluencers().getEnabledFilterNames()) {
-      Filter filter = copies.enableFilter(name);
-      for (var parameter :
-          ((FilterImpl) session.getEnabledFilter(name)).getParameters().entrySet()) {
-        if (parameter.getValue() instanceof Collection<?> values) {
-          filter.setParameterList(parameter.getKey(), values);
-        } else {
-          filter.setParameter(parameter.getKey(), parameter.getValue());
-        }
-      }
-    }
-    return copies;
   }
 
   /** Returns whether the entity's row has changed, and refuses unsaved changes that are unsafe. */
-  private boolean checkEntity(SessionImplementor copies, Object entity) {
+  private boolean checkEntity(SessionCopies copies, Object entity, Findings found) {
     EntityEntry entry = context().getEntry(entity);
-    Object copy = read(copies, entry);
+    EnabledFilters filters = copies.currentFilters();
+    Object copy = copies.entity(entity, filters);
+    if (copy == null) {
+      found.gone().add(entity);
+    }
+    var associations = HiddenAssociations.of(entity, entry.getPersister(), copy, copies);
+    if (!associations.properties().isEmpty()) {
+      associations.hideIn(copies.session(filters), copy);
+      found.hidden().put(entity, associations);
+    }
     boolean outdated =
-        copy == null || !loadedState(session, entity).equals(loadedState(copies, copy));
+        copy == null
+            || !loadedState(session, entity).equals(loadedState(copies.session(filters), copy));
     // The transaction has locked the rows that it has written, so no other holder has changed them.
     if ((firstMark || outdated)
         && entry.getLockMode() != LockMode.WRITE
@@ -122,32 +143,37 @@ record SessionCache(SessionImplementor session, boolean firstMark) {
     return outdated;
   }
 
-  /** Like {@link #checkEntity}, for a collection. */
+  /** Returns whether the collection's owner needs a refresh, and refuses unsafe changes. */
   private boolean checkCollection(
-      SessionImplementor copies, PersistentCollection<?> collection, CollectionEntry entry) {
+      SessionCopies copies,
+      PersistentCollection<?> collection,
+      CollectionEntry entry,
+      List<CollectionReload> collections) {
     CollectionPersister persister = entry.getLoadedPersister();
     boolean changed = collection.isDirty();
     boolean outdated;
+    boolean needsRefresh;
     if (collection.wasInitialized()) {
       Object current = MappedValue.elements(persister, collection.getSnapshot(persister));
       Object loaded =
           entry.getSnapshot() == null
               ? current
               : MappedValue.elements(persister, entry.getSnapshot());
-      read(copies, context().getEntry(collection.getOwner()));
-      var key = new CollectionKey(persister, entry.getLoadedKey());
-      PersistentCollection<?> copy = copies.getPersistenceContextInternal().getCollection(key);
-      Hibernate.initialize(copy);
-      outdated =
-          copy == null
-              || !loaded.equals(MappedValue.elements(persister, copy.getSnapshot(persister)));
+      var reload = CollectionReload.of(collection, persister, loaded, copies);
+      collections.add(reload);
+      outdated = reload.action() != Action.KEEP;
+      needsRefresh = reload.action() == Action.REFRESH;
       // A flush would write outdated elements back even if they only lack equals.
       changed |=
           (outdated || !current.equals(loaded))
               && persister.isMutable()
               && !collection.equalsSnapshot(persister);
     } else {
+      if (CollectionOrigin.isWithheld(collection)) {
+        collections.add(new CollectionReload(collection, null, Action.WITHHOLD));
+      }
       outdated = persister.hasCache(); // A refresh evicts it.
+      needsRefresh = outdated;
       if (!changed) {
         collection.postAction(); // Forgets the result of Hibernate.size.
       }
@@ -155,14 +181,7 @@ record SessionCache(SessionImplementor session, boolean firstMark) {
     if ((firstMark || outdated) && changed) {
       throw unsavedChanges(persister.getRole());
     }
-    return outdated;
-  }
-
-  /** Returns a copy of the entity, or null if it is gone. */
-  private static Object read(SessionImplementor copies, EntityEntry entry) {
-    return entry == null
-        ? null
-        : Hibernate.unproxy(copies.internalLoad(entry.getEntityName(), entry.getId(), true, true));
+    return needsRefresh;
   }
 
   private static List<MappedValue> loadedState(SessionImplementor owner, Object entity) {

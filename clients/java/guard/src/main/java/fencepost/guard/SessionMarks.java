@@ -1,6 +1,8 @@
 package fencepost.guard;
 
+import jakarta.transaction.Synchronization;
 import java.lang.ref.WeakReference;
+import java.sql.SQLException;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
@@ -24,9 +26,33 @@ final class SessionMarks implements SessionEventListener {
   private final SessionMerges merges = new SessionMerges();
   private int openBlocks;
   private boolean endedInsideBlock;
+  private boolean isBegunByBlock;
 
   /** The first refusal inside the open blocks, or null. */
   private RuntimeException refusal;
+
+  /** Fails the commit, unless a refusal is known to have undone no write. */
+  private static final class CommitCheck implements Synchronization {
+    private final Throwable refusal;
+    private boolean losesWrites = true;
+
+    CommitCheck(Throwable refusal) {
+      this.refusal = refusal;
+    }
+
+    @Override
+    public void beforeCompletion() {
+      if (losesWrites) {
+        throw new TransactionMisuseException(
+            "the guard has rolled this transaction back, which may have undone writes, so it cannot"
+                + " commit: roll back after a refusal",
+            refusal);
+      }
+    }
+
+    @Override
+    public void afterCompletion(int status) {}
+  }
 
   private SessionMarks() {}
 
@@ -49,7 +75,18 @@ final class SessionMarks implements SessionEventListener {
     return merges;
   }
 
+  /** Declares that a block has begun this transaction, and will roll it back after any refusal. */
+  void setBegunByBlock() {
+    isBegunByBlock = true;
+  }
+
   void raise(SessionImplementor session, MarksTable table, FencingTokens tokens) {
+    raise(
+        session, table, tokens, isBegunByBlock ? EarlierWrites.IRRELEVANT : table.earlierWrites());
+  }
+
+  void raise(
+      SessionImplementor session, MarksTable table, FencingTokens tokens, EarlierWrites writes) {
     if (!session.accessTransaction().isActive()) {
       throw new TransactionMisuseException(
           "no transaction is active, so the mark would protect nothing: begin one, or call fenced");
@@ -62,7 +99,18 @@ final class SessionMarks implements SessionEventListener {
       List<Sequencer> prepared = table.prepare(tokens);
       int timeout = session.getJdbcCoordinator().determineRemainingTransactionTimeOutPeriod();
       // Unlike a native query, doWork does not flush.
-      session.doWork(connection -> table.raise(connection, prepared, timeout));
+      session.doWork(connection -> {
+        try {
+          table.raise(connection, prepared, timeout, writes);
+        } catch (SQLException e) {
+          // Hibernate 7 would convert it too, but also call setRollbackOnly: see discard.
+          throw session
+              .getJdbcServices()
+              .getSqlExceptionHelper()
+              .convert(e, "error executing work");
+        }
+      });
+      writes.forget(); // The reload may flush.
       boolean firstMark = locked.isEmpty();
       // No other holder can have written while this transaction had the marks locked.
       if (locked.addAll(table.keys(prepared))) {
@@ -72,7 +120,7 @@ final class SessionMarks implements SessionEventListener {
       if (openBlocks > 0 && refusal == null) {
         refusal = e;
       }
-      discard(session, e);
+      discard(session, e, writes);
       throw e;
     }
   }
@@ -88,7 +136,8 @@ final class SessionMarks implements SessionEventListener {
   }
 
   /** Runs a block whose marks are raised. If it swallows a refusal, this throws it again. */
-  <T, E extends Exception> T runBlock(SessionImplementor session, FencedCall<T, E> block) throws E {
+  <T, E extends Exception> T runBlock(
+      SessionImplementor session, MarksTable table, FencedCall<T, E> block) throws E {
     openBlocks++;
     try {
       T result = block.call();
@@ -100,7 +149,7 @@ final class SessionMarks implements SessionEventListener {
       return result;
     } catch (Throwable e) {
       if (endedInsideBlock) {
-        discard(session, e);
+        discard(session, e, table.earlierWrites());
       }
       throw e;
     } finally {
@@ -112,14 +161,23 @@ final class SessionMarks implements SessionEventListener {
   }
 
   /** Unlocks the marks, and leaves the transaction for its owner to end. */
-  static void discard(SessionImplementor session, Throwable error) {
+  static void discard(SessionImplementor session, Throwable error, EarlierWrites writes) {
     Transactions.cleanUp(
         error,
         () -> {
-          if (session.accessTransaction().isActive()) {
-            session.accessTransaction().setRollbackOnly();
-            session.doWork(Transactions::discard);
+          if (!session.accessTransaction().isActive()) {
+            return;
           }
+          if (writes == EarlierWrites.IRRELEVANT) {
+            session.accessTransaction().setRollbackOnly();
+            session.doWork(connection -> Transactions.discard(connection, writes));
+            return;
+          }
+          // With setRollbackOnly, Hibernate's commit would drop all writes without an error.
+          var check = new CommitCheck(error);
+          session.accessTransaction().registerSynchronization(check);
+          session.doWork(connection -> Transactions.discard(connection, writes));
+          check.losesWrites = session.doReturningWork(writes::mayExist) || session.isDirty();
         });
     // The session's next transaction would save the pending changes.
     Transactions.cleanUp(error, session::clear);
@@ -128,6 +186,7 @@ final class SessionMarks implements SessionEventListener {
   @Override
   public void transactionCompletion(boolean successful) {
     locked.clear();
+    isBegunByBlock = false;
     replaced.trim();
     merges.endTransaction(successful);
     endedInsideBlock = openBlocks > 0;

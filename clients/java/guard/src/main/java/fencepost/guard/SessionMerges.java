@@ -54,8 +54,10 @@ final class SessionMerges {
       throw new TransactionMisuseException(
           "a merged entity would overwrite a newer value of "
               + refused.get(0).property()
-              + ", which has changed since the entity was read: find it again after the mark, and"
-              + " change that instance");
+              + ", which has changed since the entity was read. Another holder or this block's own"
+              + " bulk update may have changed it, and the guard cannot tell whether you have"
+              + " recomputed the value: find the entity again in the block and change that"
+              + " instance, or use an UPDATE statement");
     }
   }
 }

@@ -25,7 +25,7 @@ final class SpringJdbcResource implements SpringResource {
 
   @Override
   public void raise(MarksTable table, List<Sequencer> prepared) {
-    run(connection -> table.raise(connection, prepared, 0));
+    run(connection -> table.raise(connection, prepared, 0, EarlierWrites.IRRELEVANT));
   }
 
   @Override
@@ -53,7 +53,7 @@ final class SpringJdbcResource implements SpringResource {
           if (MarksDialect.of(connection) == MarksDialect.SQLITE && countSavepoints(holder) > 0) {
             return;
           }
-          Transactions.discard(connection);
+          Transactions.discard(connection, EarlierWrites.IRRELEVANT);
           int count = countSavepoints(holder);
           for (int number = 1; number <= count; number++) {
             connection.setSavepoint(SAVEPOINT_NAME_PREFIX + number);

@@ -22,7 +22,8 @@ record SpringJpaResource(EntityManagerFactory factory) implements SpringResource
 
   @Override
   public void raise(MarksTable table, List<Sequencer> prepared) {
-    withSession(session -> SessionMarks.of(session).raise(session, table, () -> prepared));
+    withSession(session ->
+        SessionMarks.of(session).raise(session, table, () -> prepared, EarlierWrites.IRRELEVANT));
   }
 
   @Override
@@ -33,7 +34,10 @@ record SpringJpaResource(EntityManagerFactory factory) implements SpringResource
   @Override
   public void discard(RuntimeException refusal) {
     Transactions.cleanUp(
-        refusal, () -> withSession(session -> SessionMarks.discard(session, refusal)));
+        refusal,
+        () ->
+            withSession(
+                session -> SessionMarks.discard(session, refusal, EarlierWrites.IRRELEVANT)));
   }
 
   @Override

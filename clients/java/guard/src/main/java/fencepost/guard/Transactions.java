@@ -12,26 +12,49 @@ final class Transactions {
   /** The method of PostgreSQL's driver that needs no round trip, or null. */
   private static final Method POSTGRES_STATE = findPostgresState();
 
+  /** PostgreSQL runs its query at the commit. Without random(), the cast would fail at once. */
+  private static final String FAILING_CURSOR =
+      "DECLARE fencepost_refused CURSOR WITH HOLD FOR SELECT CAST('fencepost: a refusal has undone"
+          + " the writes of this transaction' || left(CAST(random() AS TEXT), 0) AS BIGINT)";
+
   private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
 
   private Transactions() {}
 
   /**
    * Rolls back, which unlocks the marks, and refuses writes until the owner ends the transaction.
-   * SQLite and H2 have no read-only mode that ends with the transaction, so they admit later
-   * writes.
+   * If that undoes earlier writes, the owner's commit fails.
+   *
+   * <p>MySQL and H2 check nothing at a commit, so it succeeds there. H2 also admits later writes.
    */
-  static void discard(Connection connection) throws SQLException {
+  static void discard(Connection connection, EarlierWrites writes) throws SQLException {
     if (connection.getAutoCommit()) {
       return;
     }
+    boolean needsNoCommitCheck = writes == EarlierWrites.IRRELEVANT;
+    MarksDialect dialect;
+    boolean losesWrites;
+    try {
+      dialect = MarksDialect.of(connection);
+      losesWrites = !needsNoCommitCheck && writes.mayExist(connection);
+    } catch (SQLException | RuntimeException e) {
+      cleanUp(e, () -> rollBack(connection));
+      throw e;
+    }
+    if (dialect == MarksDialect.SQLITE && !needsNoCommitCheck) {
+      SqliteAbort.replace(connection, losesWrites);
+      return;
+    }
     rollBack(connection);
-    MarksDialect dialect = MarksDialect.of(connection);
     if (dialect.isMySql()) {
       execute(connection, "START TRANSACTION READ ONLY");
     } else if (dialect == MarksDialect.POSTGRES) {
-      // A failing statement is not enough: the driver's option autosave would undo the failure.
+      // No failing statement: the driver's option autosave would undo the failure, and without it,
+      // the commit would silently roll back.
       execute(connection, "SET TRANSACTION READ ONLY");
+      if (losesWrites) {
+        execute(connection, FAILING_CURSOR);
+      }
     }
   }
 
@@ -122,7 +145,8 @@ final class Transactions {
     }
   }
 
-  private static String postgresState(Connection connection) {
+  /** Returns IDLE, OPEN, FAILED or "unknown". */
+  static String postgresState(Connection connection) {
     try {
       return POSTGRES_STATE == null
           ? "unknown"
@@ -141,7 +165,7 @@ final class Transactions {
     }
   }
 
-  private static void execute(Connection connection, String sql) throws SQLException {
+  static void execute(Connection connection, String sql) throws SQLException {
     try (Statement statement = connection.createStatement()) {
       statement.execute(sql);
     }
