@@ -24,6 +24,7 @@ import org.junit.jupiter.api.function.Executable;
 
 class GuardedTableTest {
   private static final GuardedTable TABLE = new GuardedTable("public.order");
+  private static final GuardedTable UNMAPPED = TABLE.withUnmappedColumn();
   private static final Map<String, ?> KEY = Map.of("shop", "a", "id", 1);
   private Connection connection;
 
@@ -130,7 +131,7 @@ class GuardedTableTest {
   @Test
   void unknownRowCountIsNoProof() {
     Connection batching = reporting(Statement.SUCCESS_NO_INFO, "MySQL", new ArrayList<>());
-    assertFails("row count", () -> TABLE.update(batching, 7, KEY, Map.of()));
+    assertFails("row count", () -> UNMAPPED.update(batching, 7, KEY, Map.of()));
   }
 
   private static void assertFails(String cause, Executable call) {
@@ -168,12 +169,12 @@ class GuardedTableTest {
   @Test
   void unchangedRowIsSuccessOnlyInMySql() throws SQLException {
     var statements = new ArrayList<Object>();
-    TABLE.update(reporting(0, "MySQL", statements), 7, Map.of("id", 1), Map.of());
+    UNMAPPED.update(reporting(0, "MySQL", statements), 7, Map.of("id", 1), Map.of());
     assertTrue(
         statements.get(1).toString().endsWith("FROM `public`.`order` WHERE `id` = ? FOR UPDATE"));
     assertThrows(
         SQLException.class,
-        () -> TABLE.update(reporting(0, "MySQL", statements), 8, KEY, Map.of()));
+        () -> UNMAPPED.update(reporting(0, "MySQL", statements), 8, KEY, Map.of()));
     assertThrows(
         SQLException.class,
         () ->
