@@ -635,6 +635,21 @@ def test_filter_of_one_object_does_not_spread_to_another(session: Session, loade
 
 
 @only("sqlite")
+@pytest.mark.parametrize("outer", ["joinedload", "lazyload"])
+@pytest.mark.parametrize("inner", ["joinedload", "selectinload"])
+def test_options_of_another_object_do_not_replace_the_filter(
+    session: Session, outer: str, inner: str
+) -> None:
+    customer = load(session, JOINED)
+    option = getattr(orm, outer)(Order.customer).options(getattr(orm, inner)(Customer.orders))
+    order = load(session, select(Order).filter_by(id=2).options(option))
+    with fenced(session, fence(5)):
+        assert order.is_paid
+        assert order.customer is customer
+        assert orders(customer) == [1, 3]
+
+
+@only("sqlite")
 def test_option_of_a_query_in_the_block_replaces_the_filter(engine: Engine) -> None:
     with Session(engine) as session:
         customer = load(session, JOINED)

@@ -32,11 +32,12 @@ from sqlalchemy.orm import (
 from sqlalchemy.orm.collections import collection_adapter
 
 from .._errors import TransactionError
-from ._sources import Load, Source, has_options, loads_of
+from ._sources import Load, Source, has_options, is_implicit, loads_of
 
 # An attribute of the state, with a `_Note` for each name.
 _NOTES = "fencepost_filters"
 _NO_NOTES: Mapping[str, Any] = {}
+# The source of a value that the application has set by hand, or unpickled.
 _UNKNOWN = Source()
 # The methods that fill a relationship after the events of its object.
 _LATE_LOADERS = ("_load_for_path", "_load_via_child", "_load_via_parent")
@@ -58,8 +59,8 @@ class _Note:
 class _Run(NamedTuple):
     """Queries of the guard."""
 
-    # The source that runs again.
-    source: Source
+    # The source that runs again, if any.
+    source: Source | None
     # The expired values that it has promised to fill, with their notes from before.
     promised: list[tuple[InstanceState[Any], str, _Note]]
 
@@ -125,7 +126,7 @@ def _add_loaders(state: InstanceState[Any]) -> None:
 
 
 @contextmanager
-def own_queries(source: Source = _UNKNOWN) -> Iterator[None]:
+def own_queries(source: Source | None = None) -> Iterator[None]:
     """The queries in this block give no value another filter than it had."""
     previous = _running.set(run := _Run(source, []))
     try:
@@ -176,7 +177,7 @@ def _load(name: str, state: InstanceState[Any], passive: PassiveFlag) -> Any:
                 return state.callables[name](state, passive)
         if name in state.mapper.relationships:
             value = _load_unfiltered(state, name, passive | PassiveFlag.NO_RAISE)
-            if _needs_no_filter(state, name, value, has_run):
+            if _needs_no_filter(state, name, note, value, has_run):
                 _set_note(state, name, _Note(note.source))
                 return value
         note.is_refused = True
@@ -191,9 +192,11 @@ def _load_unfiltered(state: InstanceState[Any], name: str, passive: PassiveFlag)
     return loader(state, passive) if loader else LoaderCallableStatus.ATTR_EMPTY
 
 
-def _needs_no_filter(state: InstanceState[Any], name: str, value: Any, has_run: bool) -> bool:
+def _needs_no_filter(
+    state: InstanceState[Any], name: str, note: _Note, value: Any, has_run: bool
+) -> bool:
     """Returns whether an unfiltered value has only members that the filter has let pass."""
-    relationship, old = state.mapper.relationships[name], _notes(state)[name].members or {}
+    relationship, old = state.mapper.relationships[name], note.members or {}
     if value is None or isinstance(value, LoaderCallableStatus):
         return True
     members = [*map(attributes.instance_state, value if relationship.uselist else [value])]
@@ -254,11 +257,14 @@ def _may_fill(state: InstanceState[Any], context: Any, note: _Note, load: Load |
     run = _running.get()
     if load is None:
         return note.source is None
+    if run and note.source:
+        return load.source is not None and run.source is note.source
+    is_new_query = not run and not is_implicit(context)
     if note.source:
-        return load.source is not None and run.source is note.source if run else load.is_explicit
+        return is_new_query and load.is_explicit
     if load.source:
-        return not run and context.refresh_state is not state
-    return (load.is_explicit and not run) or _has_all(context, _kept_criteria(state))
+        return is_new_query
+    return (is_new_query and load.is_explicit) or _has_all(context, _kept_criteria(state))
 
 
 def _kept_criteria(state: InstanceState[Any]) -> list[object]:

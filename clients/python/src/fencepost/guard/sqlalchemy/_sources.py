@@ -84,6 +84,12 @@ def has_options(context: Any) -> bool:
     return bool(context.compile_state.select_statement._with_options)
 
 
+def is_implicit(context: Any) -> bool:
+    """Returns whether a query belongs to a refresh or a lazy load, which reuses old options."""
+    top = context.top_level_context or context
+    return bool(top.refresh_state or top.load_options._lazy_loaded_from)
+
+
 def loads_of(context: Any, mapper: Mapper[Any], *, keeps_options: bool) -> dict[str, Load]:
     """Returns the relationships and expressions that a query loads for the objects of a class.
 
