@@ -31,7 +31,7 @@ inputs() {
     case "$1" in
     go) files "${library[@]}" 'benches/*.go' ;;
     java) files "${library[@]}" benches/zones/java ;;
-    python) files "${library[@]}" benches/zones tools/{set-home,releasing/home} 'tests/deploy/*.py' tests/integrations/json-api ;;
+    python) files "${library[@]}" benches/{imports,zones} tools/{set-home,releasing/home} 'tests/deploy/*.py' tests/integrations/json-api ;;
     typescript) files "${library[@]}" ;;
     go_orms | java_orms | python_orms | typescript_orms) files "${orm_test[@]}" ;;
     conformance) files .ci/{clients,steps/{libraries,rust}.sh} clients ':!*.md' proto tests/{cluster/fixture.rs,support,system/cluster} ;;
