@@ -18,7 +18,7 @@ tests=(
     clients/java/{packaging/readme/{Coroutines.kt,Metrics.java},stacks/{readme/ReadmeTest.java,tests/AccountServletTest.java}}
     clients/python/{tests_long/test_{celery,opentelemetry,web_examples}.py,tests_stacks/test_readme.py}
     clients/typescript/stacks/tests/{fastify,observing,readme}.test.ts
-    tests/integrations/recipes/{leader_harness,test_leader_in_memory,test_payment}.py
+    tests/integrations/recipes/{leader_harness,test_{leader,partitions}_in_memory,test_payment}.py
 )
 # go.mod names the path that the Go programs import.
 git archive --format tar.gz --output "$output" "$1" "${programs[@]}" "${tests[@]}" clients/go/go.mod
