@@ -13,9 +13,9 @@ step_released_programs() {
         languages::{go,java,python,typescript}::{example,service} languages::{python::{django,wsgi},typescript::fastify}_service
 }
 
-# Upgrades three nodes one by one from the last release, and goes back. Also runs its commands against new nodes.
+# Upgrades three nodes one by one from the last release and back, finalized or not. Also runs its commands against new nodes.
 # Needs: root, tools
-# FENCEPOST_OLD_BINARY names a build of that release, which saves the build.
+# FENCEPOST_OLD_BINARY names a debug build of that release, which saves the build.
 step_upgrade() {
     local commit old="${FENCEPOST_OLD_BINARY:-}"
     if [[ -z "$old" ]]; then

@@ -87,9 +87,13 @@ struct RunSummary {
 }
 
 fn start(cluster: &mut Cluster) {
-    // A low limit, so that nodes take, load and send snapshots during the run.
-    cluster.set_flag("snapshot-entries", "400");
+    take_snapshots_often(cluster);
     cluster.start_all();
+}
+
+/// Sets a low limit, so that nodes take, load and send snapshots during the run.
+fn take_snapshots_often(cluster: &mut Cluster) {
+    cluster.set_flag("snapshot-entries", "400");
 }
 
 /// Injects faults into a cluster under load and checks the history.

@@ -2,13 +2,15 @@
 //!
 //! In each mixed cluster, each version leads, sends a snapshot to the other, adds and removes a voter of the other, and hands
 //! over to it. While an old node leads, a new one must serve every call of the JSON API, and claim a grant from the queue.
-//! No call may add a command to the log that the last release lacks, until an operator finalizes the upgrade.
+//!
+//! A cluster of the last release is finalized or not, and keeps its level until an operator raises it. The last release
+//! supports the same levels as this build, so a finalized cluster can go back too.
 
 use std::{env, fs, process::Command, time::Duration};
 
-use fencepost::{Client, HeldLock, Options, ReleaseOutcome};
+use fencepost::{Client, Options, ReleaseOutcome};
 use fencepost_issuer::Level;
-use fencepost_proto::v1::begin_revocation_response;
+use fencepost_proto::v1::{RenewItem, begin_revocation_response};
 use fencepost_testing::{
     binary::clean_command,
     history::{
@@ -16,17 +18,17 @@ use fencepost_testing::{
         audit::{AuditLineKind, NodeAudit},
     },
     library_locks::{hold_lock, record_lease_check},
-    nodes::{Cluster, default_binary},
+    nodes::{Cluster, default_binary, observe::HOLDER},
     rng::Rng,
     running::Running,
     waiting::{TIMEOUT, eventually},
 };
 use serde_json::Value;
-use tonic::{Code, Status};
+use tonic::Code;
 
 use super::{
     nemesis::{GRANTS_BETWEEN_FAULTS, Nemesis},
-    run_with, seed, start,
+    run_with, seed, take_snapshots_often,
 };
 use crate::{
     fixture::{caller, wait_for_queue},
@@ -41,7 +43,17 @@ const ELECTION_MIN: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the last release in FENCEPOST_OLD_BINARY; `.ci/run upgrade` builds one"]
-async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
+async fn a_finalized_cluster_rolls_forward_and_back_and_loses_no_lease() {
+    roll_forward_and_back(Level::GRANT_STAGES).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the last release in FENCEPOST_OLD_BINARY; `.ci/run upgrade` builds one"]
+async fn a_cluster_that_is_not_finalized_rolls_forward_and_back_and_loses_no_lease() {
+    roll_forward_and_back(Level::INITIAL).await;
+}
+
+async fn roll_forward_and_back(level: Level) {
     let (old, new) = (old_binary(), default_binary());
     let read = |path| fs::read(path).unwrap_or_else(|error| panic!("{path}: {error}"));
     assert!(read(&old) != read(&new), "{old} and {new} are one build");
@@ -50,16 +62,14 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
     let seconds = ELECTION_MIN.as_secs();
     cluster.set_flag("election-min", &format!("{seconds}s"));
     cluster.set_flag("election-max", &format!("{}s", 2 * seconds));
-    for node in cluster.initial_members() {
-        cluster.use_binary(node, &old);
-    }
-    start(&mut cluster);
-    // The versions differ in this default.
-    cluster.use_default_join();
+    take_snapshots_often(&mut cluster);
+    start_old(&mut cluster, level).await;
     let summary = run_with(cluster, &Rng::new(seed()), async |nemesis| {
         let (endpoints, recorder) = (nemesis.cluster.endpoints(), nemesis.recorder);
         let client = Client::connect(endpoints.split(','), Options::default()).unwrap();
         let (mut locks, mut guest) = (Vec::new(), 3);
+        let mut stages = Stages::new(level);
+        stages.add(nemesis.cluster).await;
         for binary in [&new, &old] {
             for node in 1..=3 {
                 let id = 400 + u32::try_from(locks.len()).unwrap();
@@ -73,13 +83,13 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
                         if is_leader_old {
                             call_over_http(nemesis, id, leader, follower).await;
                         }
-                        assert_cannot_finalize(nemesis.cluster).await;
-                        assert_cannot_begin_revocation(nemesis.cluster, &locks[0].1).await;
+                        stages.add(nemesis.cluster).await;
                         send_snapshot(nemesis, leader, follower).await;
                         guest += 1;
                         add_and_remove(nemesis, guest, if is_leader_old { &new } else { &old })
                             .await;
                         hand_over_to(nemesis, follower).await;
+                        stages.assert_kept(nemesis.cluster).await;
                     }
                 }
                 for (id, held) in &locks {
@@ -87,7 +97,7 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
                     record_lease_check(recorder, *id, held);
                 }
             }
-            assert_cannot_begin_revocation(nemesis.cluster, &locks[0].1).await;
+            stages.assert_kept(nemesis.cluster).await;
         }
         for (id, held) in locks {
             let token = held.token().value().get();
@@ -105,17 +115,28 @@ async fn a_rolling_upgrade_and_downgrade_lose_no_lease() {
 #[tokio::test]
 #[ignore = "needs the last release in FENCEPOST_OLD_BINARY; `.ci/run upgrade` builds one"]
 async fn the_commands_of_the_last_release_work_with_new_nodes() {
-    let mut cluster = Cluster::new(3).await;
-    cluster.start_all();
-    let follower = cluster.wait_until_ready().await % 3 + 1;
+    for level in [Level::INITIAL, Level::GRANT_STAGES] {
+        let mut cluster = Cluster::patient().await;
+        start_old(&mut cluster, level).await;
+        for node in cluster.initial_members() {
+            restart_as(&mut cluster, node, &default_binary()).await;
+        }
+        let follower = cluster.wait_until_ready().await % 3 + 1;
+        use_old_commands(&cluster, follower, level);
+    }
+}
+
+fn use_old_commands(cluster: &Cluster, follower: u64, level: Level) {
     let run = |arguments: &[&str]| {
-        let output = old_command(&cluster, follower, arguments).output().unwrap();
+        let output = old_command(cluster, follower, arguments).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     };
+    let json = |arguments: &[&str]| -> Value {
+        serde_json::from_str(&run(&[&["--output", "json"], arguments].concat())).unwrap()
+    };
 
-    let grant = run(&["acquire", "jobs", "-H", "anna", "--output", "json"]);
-    let grant: Value = serde_json::from_str(&grant).unwrap();
+    let grant = json(&["acquire", "jobs", "-H", "anna", "--take-over"]);
     let first = grant["token"].as_str().unwrap();
     run(&["renew", "jobs", first, "-H", "anna"]);
     assert!(run(&["inspect", "jobs"]).contains("anna"));
@@ -136,34 +157,50 @@ async fn the_commands_of_the_last_release_work_with_new_nodes() {
     run(&["acquire", "jobs", "-H", "ben", "--ttl", "2s"]);
     run(&["hold", "jobs", "--wait", "30s", "--", "true"]);
     run(&["hold", "catalog", "--shared", "--", "true"]);
-    run(&["cluster", "status"]);
+
+    let is_finalized = level == Level::GRANT_STAGES;
+    run(&["hold", "nightly", "--at-least", "1h", "--", "true"]);
+    let grant = json(&["inspect", "nightly"])["grant"].take();
+    assert_eq!(grant["finished"], is_finalized);
+    let token = grant["token"].as_str().unwrap();
+    run(&["revoke", "nightly", token, "--now"]);
+    assert_eq!(json(&["cluster", "status"])["finalize_due"], !is_finalized);
+    assert_eq!(json(&["cluster", "finalize"])["already"], is_finalized);
+
+    let token = run(&["acquire", "dead", "--ttl", "5s", "--quiet"]);
+    run(&["revoke", "dead", &token]);
+    assert_eq!(json(&["inspect", "dead"])["free"], true);
 }
 
 #[tokio::test]
 #[ignore = "needs the last release in FENCEPOST_OLD_BINARY; `.ci/run upgrade` builds one"]
-async fn a_finalized_cluster_revokes_a_holder_of_the_last_release() {
-    let mut cluster = Cluster::patient().await;
-    for node in cluster.initial_members() {
-        cluster.use_binary(node, old_binary());
-    }
-    cluster.start_and_grant().await;
-    cluster.use_default_join();
-    for node in cluster.initial_members() {
-        assert_cannot_finalize(&cluster).await;
-        assert_eq!(cluster.terminate(node).await, 0);
-        cluster.use_binary(node, default_binary());
-        cluster.start(node);
-        cluster.wait_until_ready().await;
-    }
-    let leader = cluster.wait_until_ready().await;
-    let node = cluster.client(leader).with_deadline(TIMEOUT);
-    let finalized = node.finalize().await.unwrap();
-    assert_eq!(
-        (finalized.level, finalized.already),
-        (Level::NEWEST.get(), false)
-    );
+async fn either_version_finalizes_a_mixed_cluster_and_revokes_a_holder_of_the_last_release() {
+    for is_leader_new in [false, true] {
+        let mut cluster = Cluster::patient().await;
+        start_old(&mut cluster, Level::INITIAL).await;
+        restart_as(&mut cluster, 1, &default_binary()).await;
+        let (leader, follower) = if is_leader_new { (1, 2) } else { (2, 1) };
+        transfer_leadership(&cluster, leader).await;
+        let node = cluster.client(follower).with_deadline(TIMEOUT);
+        let finalized = node.finalize().await.unwrap();
+        assert_eq!(
+            (finalized.level, finalized.already),
+            (Level::GRANT_STAGES.get(), false)
+        );
+        revoke_old_holder(&cluster, leader).await;
 
-    let start = |arguments: &[&str]| Running::start(&mut old_command(&cluster, leader, arguments));
+        let mut stages = Stages::new(Level::GRANT_STAGES);
+        stages.add(&cluster).await;
+        restart_as(&mut cluster, 1, &old_binary()).await;
+        transfer_leadership(&cluster, 1).await;
+        stages.assert_kept(&cluster).await;
+        cluster.wait_until_caught_up().await;
+    }
+}
+
+async fn revoke_old_holder(cluster: &Cluster, leader: u64) {
+    let node = cluster.client(leader).with_deadline(TIMEOUT);
+    let start = |arguments: &[&str]| Running::start(&mut old_command(cluster, leader, arguments));
     let mut watch = start(&["watch", "jobs", "--output", "json"]);
     eventually("the watch has begun", TIMEOUT, async || {
         node.try_grant("jobs/probe", 600_000).await?;
@@ -189,27 +226,102 @@ async fn a_finalized_cluster_revokes_a_holder_of_the_last_release() {
     watch.wait_for(&next.to_string());
 }
 
-/// An old node knows neither call. A new one refuses it, or passes on the answer of its old leader.
-#[track_caller]
-fn assert_refused(result: Result<(), Status>) {
-    let status = result.expect_err("a refusal");
-    let codes = [Code::Unimplemented, Code::FailedPrecondition];
-    assert!(codes.contains(&status.code()), "{status:?}");
+/// Grants that are finished or revoked. Only a finalized cluster stores these stages.
+struct Stages {
+    level: Level,
+    /// The number of grants of each kind.
+    count: usize,
 }
 
-async fn assert_cannot_finalize(cluster: &Cluster) {
-    for node in cluster.initial_members() {
-        let node = cluster.client(node).with_deadline(TIMEOUT);
-        assert_refused(node.finalize().await.map(drop));
+impl Stages {
+    fn new(level: Level) -> Self {
+        Self { level, count: 0 }
+    }
+
+    fn are_stored(&self) -> bool {
+        self.level >= Level::GRANT_STAGES
+    }
+
+    /// Finishes one grant and revokes another, through each node.
+    async fn add(&mut self, cluster: &Cluster) {
+        for node in cluster.initial_members() {
+            let node = cluster.client(node).with_deadline(TIMEOUT);
+            let grant = async |kind: &str| {
+                let resource = format!("stages/{kind}/{}", self.count);
+                let token = node.try_grant(&resource, 3_600_000).await;
+                (resource, token.expect("a grant"))
+            };
+            let (resource, token) = grant("finished").await;
+            let finish = RenewItem {
+                resource,
+                holder: HOLDER.into(),
+                token,
+                ttl_ms: 0,
+                finished: true,
+            };
+            node.renew(finish).await.unwrap();
+            let (resource, token) = grant("revoked").await;
+            let refusal = node.begin_revocation(&resource, token).await.err();
+            let expected = (!self.are_stored()).then_some(Code::FailedPrecondition);
+            assert_eq!(refusal.map(|status| status.code()), expected);
+            self.count += 1;
+        }
+    }
+
+    /// Checks the level of each node, and the grants that the leader has.
+    async fn assert_kept(&self, cluster: &Cluster) {
+        assert_level(cluster, self.level).await;
+        let leader = cluster.wait_until_ready().await;
+        let leader = cluster.client(leader).with_deadline(TIMEOUT);
+        let stored = self.are_stored();
+        for (kind, expected) in [
+            ("finished", (stored, None)),
+            ("revoked", (false, stored.then(|| "test".to_owned()))),
+        ] {
+            let listed = leader.list_after(&format!("stages/{kind}/"), 0).await;
+            let grants = listed.unwrap().grants.into_iter();
+            let stages = grants.map(|it| (it.finished, it.revocation.map(|it| it.reason)));
+            assert_eq!(stages.collect::<Vec<_>>(), vec![expected; self.count]);
+        }
     }
 }
 
-async fn assert_cannot_begin_revocation(cluster: &Cluster, held: &HeldLock) {
-    let (resource, token) = (held.resource().as_str(), held.token().value().get());
+/// Starts three nodes of the last release, whose cluster has this level.
+async fn start_old(cluster: &mut Cluster, level: Level) {
+    // A debug build imitates an earlier release with this variable.
+    let limited = [format!("FENCEPOST_TEST_LEVEL_MAX={level}"), old_binary()];
     for node in cluster.initial_members() {
-        let node = cluster.client(node).with_deadline(TIMEOUT);
-        assert_refused(node.begin_revocation(resource, token).await.map(drop));
+        cluster.use_binary(node, "env");
+        let arguments = [&limited[..], &cluster.initial_member_args(node)].concat();
+        cluster.start_with(node, &arguments);
     }
+    // A cluster that has issued a token no longer raises its level by itself.
+    assert_level(cluster, level).await;
+    cluster.wait_for_grant(1, "first").await;
+    cluster.use_default_join();
+    for node in cluster.initial_members() {
+        restart_as(cluster, node, &old_binary()).await;
+    }
+    assert_level(cluster, level).await;
+}
+
+async fn assert_level(cluster: &Cluster, level: Level) {
+    for node in cluster.initial_members() {
+        let what = format!("node {node} has level {level}");
+        eventually(&what, TIMEOUT, async || {
+            (cluster.status(node).await?.level == level.get()).then_some(())
+        })
+        .await;
+    }
+}
+
+/// Restarts a node of an idle cluster with another build.
+async fn restart_as(cluster: &mut Cluster, node: u64, binary: &str) {
+    assert_eq!(cluster.terminate(node).await, 0);
+    cluster.use_binary(node, binary);
+    cluster.start(node);
+    cluster.wait_until_ready().await;
+    cluster.wait_until_caught_up().await;
 }
 
 /// A command of the last release that knows only this node.
@@ -221,7 +333,8 @@ fn old_command(cluster: &Cluster, node: u64, arguments: &[&str]) -> Command {
 }
 
 fn old_binary() -> String {
-    env::var("FENCEPOST_OLD_BINARY").expect("FENCEPOST_OLD_BINARY is a build of the last release")
+    env::var("FENCEPOST_OLD_BINARY")
+        .expect("FENCEPOST_OLD_BINARY is a debug build of the last release")
 }
 
 /// Restarts a node with another build. The node leads when it gets SIGTERM, so it also hands over by itself.
@@ -284,10 +397,18 @@ async fn call_over_http(nemesis: &Nemesis<'_>, round: u32, leader: u64, follower
 }
 
 async fn hand_over_to(nemesis: &Nemesis<'_>, node: u64) {
-    let cluster = &*nemesis.cluster;
+    if transfer_leadership(nemesis.cluster, node).await {
+        nemesis
+            .wait_for_grants(GRANTS_BETWEEN_FAULTS, TIMEOUT)
+            .await;
+    }
+}
+
+/// Makes a node the leader. Returns false if it already leads.
+async fn transfer_leadership(cluster: &Cluster, node: u64) -> bool {
     let leader = cluster.wait_until_ready().await;
     if leader == node {
-        return;
+        return false;
     }
     println!("node {leader} hands over to node {node}");
     let client = cluster.client(leader).with_deadline(ELECTION_MIN);
@@ -296,9 +417,7 @@ async fn hand_over_to(nemesis: &Nemesis<'_>, node: u64) {
         cluster.agreed_leader().await.filter(|new| *new == node)
     })
     .await;
-    nemesis
-        .wait_for_grants(GRANTS_BETWEEN_FAULTS, TIMEOUT)
-        .await;
+    true
 }
 
 async fn send_snapshot(nemesis: &mut Nemesis<'_>, leader: u64, follower: u64) {
