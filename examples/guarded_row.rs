@@ -5,11 +5,14 @@
 use std::error::Error;
 
 use fencepost_core::{
-    guard::Rules, resource::ResourceName, sequencer::Sequencer, token::TokenValue,
+    guard::{Refusal, Rules},
+    resource::ResourceName,
+    sequencer::Sequencer,
+    token::TokenValue,
 };
 use fencepost_guards::{
     enforcement::{Dialect, Enforcement},
-    sql::{GuardedTable, WriteOutcome},
+    sql::{GuardedTable, SqlError},
 };
 use sqlx::{AssertSqlSafe, Connection as _, Sqlite, SqliteConnection};
 
@@ -44,15 +47,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
             .write(&account, holder)
             .key(42)
             .set("balance", balance);
-        match write.update(&mut connection).await? {
-            WriteOutcome::Written => println!("token {}: written", holder.token),
-            WriteOutcome::Stale { required, .. } => {
+        match write.update(&mut connection).await {
+            Ok(()) => println!("token {}: written", holder.token),
+            Err(SqlError::Refused(Refusal::Stale { required, .. })) => {
                 println!(
                     "token {}: refused, {required} or higher is required",
                     holder.token
                 );
             }
-            other => return Err(format!("not written: {other:?}").into()),
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(())

@@ -10,8 +10,8 @@ use std::time::Duration;
 use fencepost::sequencer::Sequencer;
 use fencepost::{Client, Options};
 use fencepost_guards::Rules;
+use fencepost_guards::fenced::FencedResource;
 use fencepost_guards::file::FileStore;
-use fencepost_guards::{Verdict, fenced::FencedResource};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -43,11 +43,9 @@ async fn work(
         tokio::time::sleep(Duration::from_secs(1)).await;
         let body = format!("part {part} of 40, with token {}", sequencer.token);
         let resource = &sequencer.resource;
-        match store.apply(resource, body.as_bytes(), sequencer).await? {
-            Verdict::Admitted => println!("wrote {body}"),
-            // A newer holder has written. Nothing was changed, and a retry does not help.
-            rejected => return Err(format!("the guard refused: {rejected:?}").into()),
-        }
+        // Fails if a newer holder has written. Nothing is changed then, and a retry does not help.
+        store.apply(resource, body.as_bytes(), sequencer).await?;
+        println!("wrote {body}");
     }
     Ok(())
 }

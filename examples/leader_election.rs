@@ -13,8 +13,8 @@ use fencepost::resource::ResourceName;
 use fencepost::sequencer::Sequencer;
 use fencepost::{Client, Options};
 use fencepost_guards::Rules;
+use fencepost_guards::fenced::FencedResource;
 use fencepost_guards::file::FileStore;
-use fencepost_guards::{Verdict, fenced::FencedResource};
 
 type Store = FencedResource<FileStore>;
 type Outcome = Result<(), Box<dyn Error>>;
@@ -56,11 +56,9 @@ async fn lead(store: &Store, leadership: &Sequencer) -> Outcome {
     for write in 1..=10 {
         let text = format!("write {write} under token {}", leadership.token);
         let resource = &leadership.resource;
-        match store.apply(resource, text.as_bytes(), leadership).await? {
-            Verdict::Admitted => println!("{text}"),
-            // A newer leader has written. Nothing was changed, and a retry does not help.
-            refused => return Err(format!("the guard refused: {refused:?}").into()),
-        }
+        // Fails if a newer leader has written. Nothing is changed then, and a retry does not help.
+        store.apply(resource, text.as_bytes(), leadership).await?;
+        println!("{text}");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     Ok(())

@@ -38,7 +38,7 @@ async fn transfer(held: &HeldLocks) -> Result<(), Box<dyn Error>> {
     let marks = GuardTable::<Sqlite>::create(&mut database, "fencing_marks", rules).await?;
 
     let tokens = held.locks().iter().map(HeldLock::sequencer);
-    let mut transaction = marks.fenced_all(database.begin().await?, tokens).await??;
+    let mut transaction = marks.fenced_all(database.begin().await?, tokens).await?;
     let writes = "UPDATE accounts SET balance = balance - 10 WHERE id = 7;
                   UPDATE accounts SET balance = balance + 10 WHERE id = 3;";
     sqlx::raw_sql(writes).execute(&mut *transaction).await?;

@@ -17,8 +17,7 @@ use fencepost::sequencer::Sequencer;
 use fencepost::{Client, Options};
 use fencepost_guards::sql::GuardTable;
 use fencepost_guards::unfenced::{
-    Answer, Call, CallOutcome, CallState, Calls, Operation, OutgoingCall, RecordOutcome,
-    ServiceOptions,
+    Answer, Call, CallProgress, CallState, Calls, Operation, OutgoingCall, ServiceOptions,
 };
 use sqlx::sqlite::{SqliteConnectOptions, SqlitePool};
 use sqlx::{Executor as _, Sqlite};
@@ -88,20 +87,11 @@ impl PaymentWorker {
         let operation = Operation::named(&format!("invoice {invoice}"))?;
         let request = format!("pay invoice {invoice}");
         let now = SystemTime::now();
-        let mut tx = self.pool.begin().await?;
-        let recorded = self
-            .calls
-            .record(&mut tx, grant, &operation, &request, now)
-            .await?;
-        let call = match recorded {
-            RecordOutcome::New(call) | RecordOutcome::Existing(call) => call,
-            // An earlier holder left a call open. Its result may decide whether this call is still needed.
-            RecordOutcome::Unsettled(older) => {
-                return Err(format!("settle {} first", older.key).into());
-            }
-            // A newer holder has taken over, so this one must not pay.
-            RecordOutcome::Refused(refusal) => return Err(refusal.into()),
-        };
+        let tx = self.pool.begin().await?;
+        // Fails if a newer holder has taken over, or if an earlier one has left a call open.
+        let recorded = self.calls.record(tx, grant, &operation, &request, now);
+        let (mut tx, recorded) = recorded.await?;
+        let call = recorded.into_call();
         sqlx::query("UPDATE invoices SET state = 'being paid', call_key = ? WHERE id = ?")
             .bind(call.key.as_str())
             .bind(invoice)
@@ -120,13 +110,12 @@ impl PaymentWorker {
             .send(&self.pool, grant, &call.key, now, service)
             .await?;
         match sent {
-            CallOutcome::Settled(call) => self.conclude(&call).await,
+            CallProgress::Settled(call) => self.conclude(&call).await,
             // No answer: the payment may have been made. The next run sends the call again.
-            CallOutcome::Open(call) => Err(format!("no answer about {}", call.key).into()),
+            CallProgress::Open(call) => Err(format!("no answer about {}", call.key).into()),
             // The service may have forgotten the key, so the call cannot be sent again. A person has to check
             // the account.
-            CallOutcome::MustAsk(call) => Err(format!("ask about {}", call.key).into()),
-            CallOutcome::Refused(refusal) => Err(refusal.into()),
+            CallProgress::MustAsk(call) => Err(format!("ask about {}", call.key).into()),
         }
     }
 

@@ -5,9 +5,12 @@
 
 use std::time::{Duration, Instant};
 
-use fencepost::{AdmitOutcome, Client, Options};
+use fencepost::{Client, Options};
 use fencepost_core::{
-    guard::EqualTokens, resource::ResourceName, sequencer::Sequencer, token::TokenValue,
+    guard::{EqualTokens, GuardError},
+    resource::ResourceName,
+    sequencer::Sequencer,
+    token::TokenValue,
 };
 use fencepost_testing::nodes::Cluster;
 use tokio::task::JoinSet;
@@ -100,8 +103,7 @@ async fn run_caller(
     let mark = client.high_water(&resource).await.unwrap();
     let mark = mark.map_or(first_token + 1, |mark| mark.token.get());
     let again = EqualTokens::MayWriteAgain;
-    let first = client.admit(&sequencer(mark), again).await.unwrap();
-    assert_eq!(first, AdmitOutcome::Admitted);
+    client.admit(&sequencer(mark), again).await.unwrap();
     let mut latencies = Vec::new();
     let mut higher = mark;
     while start.elapsed() < RUN {
@@ -118,8 +120,11 @@ async fn run_caller(
                 } else {
                     higher
                 };
-                let outcome = client.admit(&sequencer(token), again).await.unwrap();
-                outcome == AdmitOutcome::Admitted
+                match client.admit(&sequencer(token), again).await {
+                    Ok(()) => true,
+                    Err(GuardError::Refused(_)) => false,
+                    Err(GuardError::Failed(error)) => panic!("{error}"),
+                }
             }
         };
         latencies.push(started.elapsed());

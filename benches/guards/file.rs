@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fencepost_guards::{Verdict, fenced::FencedResource, file::FileStore};
+use fencepost_guards::{fenced::FencedResource, file::FileStore};
 
 use crate::{
     at, body,
@@ -63,6 +63,6 @@ fn applied(writer: u64, fenced: FencedResource<FileStore>) -> Box<dyn Writes> {
         let sequencer = &sequencers[at(n)];
         let value = body(n);
         let applied = fenced.apply(&sequencer.resource, value.as_bytes(), sequencer);
-        assert!(matches!(applied.await.unwrap(), Verdict::Admitted));
+        applied.await.unwrap();
     })
 }

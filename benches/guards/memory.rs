@@ -3,7 +3,6 @@
 use std::{collections::HashMap, sync::Arc, sync::Mutex};
 
 use fencepost_guards::{
-    Verdict,
     fenced::FencedResource,
     memory::{MemoryGuard, MemoryStore},
     resource::ResourceName,
@@ -72,7 +71,7 @@ fn admitted(
         let sequencer = &sequencers[at(n)];
         // Under the lock of the data, so that check and write are atomic.
         let mut map = map.lock().unwrap();
-        guard.admit_now(sequencer).unwrap().into_result().unwrap();
+        guard.admit_now(sequencer).unwrap();
         match map.get_mut(&sequencer.resource) {
             Some(value) => *value = n,
             None => {
@@ -86,10 +85,9 @@ fn applied(writer: u64, fenced: Arc<FencedResource<MemoryStore<u64>>>) -> Box<dy
     let sequencers = sequencers(writer);
     Box::new(async move |n| {
         let sequencer = &sequencers[at(n)];
-        let applied = fenced
+        fenced
             .apply(&sequencer.resource, &n, sequencer)
             .await
             .unwrap();
-        assert!(matches!(applied, Verdict::Admitted));
     })
 }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use fencepost_guards::{Verdict, fenced::FencedResource, object::GuardedObjects};
+use fencepost_guards::{fenced::FencedResource, object::GuardedObjects};
 use object_store::{ObjectStore, ObjectStoreExt as _, memory::InMemory, path::Path};
 
 use crate::{
@@ -54,6 +54,6 @@ fn applied(writer: u64, fenced: FencedResource<GuardedObjects>) -> Box<dyn Write
         let sequencer = &sequencers[at(n)];
         let value = body(n);
         let applied = fenced.apply(&sequencer.resource, value.as_bytes(), sequencer);
-        assert!(matches!(applied.await.unwrap(), Verdict::Admitted));
+        applied.await.unwrap();
     })
 }

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use fencepost_guards::{
     enforcement::Dialect,
-    sql::{GuardTable, GuardedTable, WriteOutcome},
+    sql::{GuardTable, GuardedTable},
 };
 use fencepost_testing::databases::{Durability, Postgres};
 use sqlx::{AssertSqlSafe, Connection as _};

@@ -3,7 +3,7 @@
 
 use std::sync::OnceLock;
 
-use fencepost_guards::{Verdict, fenced::FencedResource, redis::RedisStore};
+use fencepost_guards::{fenced::FencedResource, redis::RedisStore};
 use fencepost_testing::databases::{Durability, Redis};
 use redis::{AsyncCommands as _, aio::MultiplexedConnection};
 
@@ -47,6 +47,6 @@ fn applied(
         let sequencer = &sequencers[at(n)];
         let value = body(n);
         let applied = fenced.apply(&sequencer.resource, value.as_bytes(), sequencer);
-        assert!(matches!(applied.await.unwrap(), Verdict::Admitted));
+        applied.await.unwrap();
     })
 }

@@ -78,7 +78,7 @@ macro_rules! measurement {
                         }
                         group => {
                             let fenced = guard.fenced_all(transaction, group).await;
-                            transaction = fenced.unwrap().unwrap();
+                            transaction = fenced.unwrap();
                         }
                     }
                     let update = sqlx::query("UPDATE entries SET amount = amount + 1");

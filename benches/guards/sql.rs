@@ -128,8 +128,7 @@ macro_rules! writers {
                 let sequencer = &sequencers[at(n)];
                 let write = table.write(&sequencer.resource, sequencer);
                 let write = write.key(row(writer, n).cast_signed()).set("body", body(n));
-                let outcome = write.update(&mut connection).await.unwrap();
-                assert_eq!(outcome, WriteOutcome::Written);
+                write.update(&mut connection).await.unwrap();
             })
         }
 

@@ -5,7 +5,7 @@
 
 use fencepost_guards::{
     enforcement::Dialect,
-    sql::{GuardTable, GuardedTable, WriteOutcome},
+    sql::{GuardTable, GuardedTable},
 };
 use sqlx::{
     AssertSqlSafe, Connection as _,

@@ -89,9 +89,7 @@ pub use api::history::{GrantEnd, GrantHistory, GrantRecord, GrantStart};
 pub use api::holder::process_holder;
 pub use api::locks::{ContendedPage, Lock, LockCounts, LockDetails, LockPage, Waiter};
 pub use api::read::Page;
-pub use api::register::{
-    AdmitOutcome, AheadToken, GuardRegister, GuardRegisterError, ReportOutcome,
-};
+pub use api::register::{AheadToken, GuardRegister, GuardRegisterError, ReportOutcome};
 pub use api::revoke::{PendingRevocation, RevokeReport};
 pub use api::status::{CallerIdentity, Leader, Member, NodeStatus, Role};
 pub use api::ticket::{Ticket, TicketError};

@@ -85,7 +85,7 @@ impl<G: Guard + Send + Sync + 'static> Handle for GuardHandle<G> {
         let Some(sequencer) = write.sequencer() else {
             return Ok(Answer::Invalid);
         };
-        Ok(self.0.admit(&sequencer).await?.into())
+        Ok(Answer::of(self.0.admit(&sequencer).await)?)
     }
 
     async fn read(&mut self, resource: &ResourceName) -> Result<Contents, BoxError> {

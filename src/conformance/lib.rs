@@ -20,7 +20,7 @@
 //! ```
 //! use std::{collections::HashMap, sync::{Arc, Mutex}};
 //! use fencepost_conformance::*;
-//! use fencepost_core::{guard::{Mark, Rules, Verdict}, resource::ResourceName};
+//! use fencepost_core::{guard::{Mark, Rules}, resource::ResourceName};
 //!
 //! struct MyStore;
 //!
@@ -54,12 +54,12 @@
 //!         // Compare and write under one lock.
 //!         let mut map = self.0.lock().unwrap();
 //!         let mark = map.get(&write.resource).map(|(_, mark)| mark);
-//!         let verdict = Rules::issued_by("prod".parse()?).judge(&sequencer, mark);
-//!         if verdict == Verdict::Admitted {
-//!             let mark = Mark { issuer: sequencer.issuer, token: sequencer.token };
-//!             map.insert(write.resource.clone(), (write.value, mark));
+//!         if let Err(refusal) = Rules::issued_by("prod".parse()?).judge(&sequencer, mark) {
+//!             return Ok(refusal.into());
 //!         }
-//!         Ok(verdict.into())
+//!         let mark = Mark { issuer: sequencer.issuer, token: sequencer.token };
+//!         map.insert(write.resource.clone(), (write.value, mark));
+//!         Ok(Answer::Admitted)
 //!     }
 //!
 //!     async fn read(&mut self, resource: &ResourceName) -> Result<Contents, BoxError> {

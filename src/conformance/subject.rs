@@ -3,7 +3,7 @@
 use std::{error::Error, future::Future};
 
 use fencepost_core::{
-    guard::Verdict,
+    guard::{GuardError, Refusal},
     resource::ResourceName,
     sequencer::{NoIssuer, PresentedToken, Sequencer},
     token::TokenValue,
@@ -146,14 +146,28 @@ pub enum Answer {
     Other(String),
 }
 
-impl From<Verdict> for Answer {
-    fn from(verdict: Verdict) -> Self {
-        match verdict {
-            Verdict::Admitted => Self::Admitted,
-            Verdict::Stale { required, .. } => Self::Stale {
+impl Answer {
+    /// Converts the result of a guard, such as that of [`Guard::admit`](fencepost_core::guard::Guard::admit).
+    ///
+    /// # Errors
+    ///
+    /// The guard's failure, which is no answer.
+    pub fn of<E>(result: Result<(), GuardError<E>>) -> Result<Self, E> {
+        match result {
+            Ok(()) => Ok(Self::Admitted),
+            Err(GuardError::Refused(refusal)) => Ok(refusal.into()),
+            Err(GuardError::Failed(error)) => Err(error),
+        }
+    }
+}
+
+impl From<Refusal> for Answer {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Stale { required, .. } => Self::Stale {
                 required: Some(required),
             },
-            Verdict::Foreign(_) => Self::Foreign,
+            Refusal::Foreign(_) => Self::Foreign,
         }
     }
 }

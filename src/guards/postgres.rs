@@ -10,9 +10,9 @@ use sqlx::{Arguments as _, PgConnection, Postgres, error::BoxDynError, postgres:
 
 use super::enforcement;
 use super::sql::{
-    Cells, Column, ColumnClass, Driver, Identifier, MarksTable, SqlDatabase, SqlError, Statement,
-    Syntax, TableInfo, TableName, TriggerCheck, Upsert, by_index, impl_statements, query,
-    upsert_marks,
+    Cells, Column, ColumnClass, Driver, Identifier, MarksTable, REFUSES, SqlDatabase, SqlError,
+    Statement, Syntax, TableInfo, TableName, TokenTriggers, TriggerCheck, Upsert, by_index,
+    impl_statements, query, raise_on_conflict, upsert_marks,
 };
 
 impl SqlDatabase for Postgres {}
@@ -61,8 +61,24 @@ impl Driver for Postgres {
         },
         dialect: "postgres",
     });
+    const ERRORS_FAIL_TRANSACTION: bool = true;
 
     impl_statements!(PgConnection);
+
+    async fn token_triggers(
+        connection: &mut PgConnection,
+        table: &TableName,
+    ) -> Result<TokenTriggers, SqlError> {
+        let mut sql = Statement::<Self>::new(
+            "SELECT 'found' FROM pg_catalog.pg_trigger WHERE tgrelid = CAST(",
+        );
+        sql.bind_text(&table.quoted::<Self>())
+            .push(" AS regclass) AND tgname = 'zz_fencepost_6_keep'");
+        Ok(TokenTriggers {
+            refuse_inserts: !query(connection, sql).await?.is_empty(),
+            ..TokenTriggers::default()
+        })
+    }
 
     async fn table_info(
         connection: &mut PgConnection,
@@ -95,6 +111,14 @@ impl Driver for Postgres {
         )
     }
 
+    async fn raise(
+        connection: &mut PgConnection,
+        marks: &MarksTable,
+        sequencer: &Sequencer,
+    ) -> Result<bool, SqlError> {
+        raise_on_conflict::<Self>(connection, marks, sequencer, &report_mark()).await
+    }
+
     /// With arrays, groups of all sizes share one prepared statement.
     async fn raise_together<'s>(
         connection: &mut PgConnection,
@@ -104,7 +128,7 @@ impl Driver for Postgres {
         let resources: Vec<_> = group.iter().map(|each| each.resource.as_str()).collect();
         let issuers: Vec<_> = group.iter().map(|each| each.issuer.as_str()).collect();
         let tokens: Vec<_> = group.iter().map(|each| each.token.as_i64()).collect();
-        let mut sql = upsert_marks::<Self>(marks, |sql| {
+        let mut sql = upsert_marks::<Self>(marks, &report_mark(), |sql| {
             sql.push("SELECT resource, issuer, token FROM unnest(");
             sql.bind(resources).push(", ").bind(issuers).push(", ");
             sql.bind(tokens).push(
@@ -118,6 +142,15 @@ impl Driver for Postgres {
         rest.retain(|each| !raised.contains(each.resource.as_str()));
         Ok(rest)
     }
+}
+
+/// An expression that fails with the refusing mark in its message.
+fn report_mark() -> String {
+    format!(
+        "CAST(concat_ws(' ', '{REFUSES}', mark.\"token\", \
+         encode(convert_to(coalesce(mark.\"issuer\", ''), 'UTF8'), 'hex'), \
+         encode(convert_to(mark.\"resource\", 'UTF8'), 'hex')) AS bigint)"
+    )
 }
 
 /// The table's OID, in the given schema or along the search path.

@@ -4,12 +4,14 @@
 //! transaction that has read cannot write once another has committed: it fails (`SQLITE_BUSY_SNAPSHOT`), and
 //! may run again. `BEGIN IMMEDIATE` takes the write lock immediately.
 
+use fencepost_core::sequencer::Sequencer;
 use sqlx::{Arguments as _, Sqlite, SqliteConnection, error::BoxDynError, sqlite::SqliteArguments};
 
 use crate::enforcement;
 use crate::sql::{
-    Cells, Column, ColumnClass, Driver, Identifier, SqlDatabase, SqlError, Statement, Syntax,
-    TableInfo, TableName, TriggerCheck, Upsert, by_index, impl_statements, query, quoted,
+    Cells, Column, ColumnClass, Driver, Identifier, MarksTable, REFUSES, SqlDatabase, SqlError,
+    Statement, Syntax, TableInfo, TableName, TriggerCheck, Upsert, by_index, impl_statements,
+    is_refusal_of_mark, query, quoted, raise_on_conflict,
 };
 
 impl SqlDatabase for Sqlite {}
@@ -87,6 +89,19 @@ impl Driver for Sqlite {
             });
         }
         Ok(table_info)
+    }
+
+    async fn raise(
+        connection: &mut SqliteConnection,
+        marks: &MarksTable,
+        sequencer: &Sequencer,
+    ) -> Result<bool, SqlError> {
+        // The text is not a JSON path. With a column in it, SQLite cannot evaluate it in advance.
+        let failure = format!("json_extract('{{}}', '{REFUSES} ' || quote(mark.\"token\"))");
+        match raise_on_conflict::<Self>(connection, marks, sequencer, &failure).await {
+            Err(error) if is_refusal_of_mark(&error) => Ok(false),
+            raised => raised,
+        }
     }
 
     fn create_marks_sql(table: &TableName) -> String {

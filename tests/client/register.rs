@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use fencepost::guard::monitoring::{Mode, Monitor, Monitored};
-use fencepost::guard::{EqualTokens, Foreign, Guard, Rules, Verdict, memory::MemoryGuard};
+use fencepost::guard::{
+    EqualTokens, Foreign, Guard, GuardError, Refusal, Rules, memory::MemoryGuard,
+};
 use fencepost::sequencer::Sequencer;
 use fencepost::token::TokenValue;
-use fencepost::{AdmitOutcome, Client, ErrorKind, GuardRegisterError, ReportOutcome};
+use fencepost::{Client, ErrorKind, GuardRegisterError, ReportOutcome};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::{
     fake::{Action, FakeNode, client},
@@ -38,38 +40,40 @@ async fn the_guard_register_implements_guard() {
     let register = connect(&node)
         .await
         .guard_register(EqualTokens::MayWriteAgain);
-    let outcome = register.admit(&sequencer("test", 12)).await.unwrap();
-    assert_eq!(outcome, Verdict::Admitted);
-    let outcome = register.admit(&sequencer("elsewhere", 12)).await.unwrap();
+    register.admit(&sequencer("test", 12)).await.unwrap();
+    let error = register
+        .admit(&sequencer("elsewhere", 12))
+        .await
+        .unwrap_err();
     let foreign = Foreign::Issuer {
         presented: "elsewhere".parse().unwrap(),
         expected: "test".parse().unwrap(),
     };
-    assert_eq!(outcome, Verdict::Foreign(foreign));
+    assert_eq!(error.refusal(), Some(&Refusal::Foreign(foreign)));
     let mark = register.high_water(&"door".parse().unwrap()).await.unwrap();
     let mark = mark.unwrap();
     assert_eq!((mark.issuer.as_str(), mark.token), ("test", token(12)));
 }
 
 #[tokio::test]
-async fn a_stale_token_is_a_verdict_and_a_token_that_was_never_issued_is_an_error() {
+async fn a_stale_token_is_a_refusal_and_a_token_that_was_never_issued_is_a_failure() {
     let node = FakeNode::start_with("admit", || Action::HeldByOther).await;
     let register = connect(&node).await.guard_register(EqualTokens::Once);
-    let outcome = register.admit(&sequencer("test", 12)).await.unwrap();
+    let error = register.admit(&sequencer("test", 12)).await.unwrap_err();
     let (presented, required) = (token(12), token(17));
     assert_eq!(
-        outcome,
-        Verdict::Stale {
+        error.refusal(),
+        Some(&Refusal::Stale {
             presented,
             required
-        }
+        })
     );
 
     let node = FakeNode::start_with("admit", || Action::UnknownGrant).await;
     let client = connect(&node).await;
     let register = client.guard_register(EqualTokens::MayWriteAgain);
     let error = register.admit(&sequencer("test", 12)).await.unwrap_err();
-    let GuardRegisterError::Ahead(ahead) = &error else {
+    let GuardError::Failed(GuardRegisterError::Ahead(ahead)) = &error else {
         panic!("{error:?}")
     };
     assert_eq!(ahead.last_token, Some(token(7)));
@@ -80,7 +84,7 @@ async fn a_stale_token_is_a_verdict_and_a_token_that_was_never_issued_is_an_erro
     let outcome = client
         .admit(&sequencer("test", 12), EqualTokens::Once)
         .await;
-    assert_eq!(outcome.unwrap(), AdmitOutcome::Ahead(ahead.clone()));
+    assert_eq!(outcome.unwrap_err().to_string(), error.to_string());
 }
 
 #[tokio::test]
@@ -95,14 +99,16 @@ async fn a_lost_answer_is_retried_unless_each_token_passes_once() {
     let guard = connect(&node).await;
     let presented = sequencer("test", 12);
     let outcome = guard.admit(&presented, EqualTokens::MayWriteAgain).await;
-    assert_eq!(outcome.unwrap(), AdmitOutcome::Admitted);
+    outcome.unwrap();
     assert_eq!(node.count("admit"), 2);
 
     // The first attempt may have used up the token. The answer to a second one would be misleading.
     let node = node_losing_an_answer().await;
     let guard = connect(&node).await;
     let outcome = guard.admit(&sequencer("test", 12), EqualTokens::Once).await;
-    let error = outcome.unwrap_err();
+    let Err(GuardError::Failed(GuardRegisterError::Call(error))) = outcome else {
+        panic!("{outcome:?}")
+    };
     assert_eq!(error.kind(), &ErrorKind::UnknownOutcome);
     assert!(error.can_have_had_effect());
     assert_eq!(node.count("admit"), 1);
@@ -153,15 +159,13 @@ async fn tokens_of_a_monitored_guard_are_reported_and_the_answer_is_recorded() {
         let monitor = Arc::clone(&monitor);
         tokio::spawn(async move { client.report_admitted(&monitor).await })
     };
-    let outcome = guard.admit(&sequencer("test", 12)).await.unwrap();
-    assert_eq!(outcome, Verdict::Admitted);
+    guard.admit(&sequencer("test", 12)).await.unwrap();
     wait_until("the monitor counts the token", || {
         monitor.counts().ahead == 1
     })
     .await;
     assert_eq!(node.count("report"), 2);
-    let outcome = guard.admit(&sequencer("test", 15)).await.unwrap();
-    assert_eq!(outcome, Verdict::Admitted);
+    guard.admit(&sequencer("test", 15)).await.unwrap();
     wait_until("the next token is reported", || monitor.counts().ahead == 2).await;
     assert!(!reporter.is_finished());
     reporter.abort();

@@ -7,7 +7,10 @@ use std::{
 };
 
 use fencepost_core::{
-    guard::{Rules, Verdict, memory::MemoryGuard},
+    guard::{
+        GuardError, Refusal, Rules,
+        memory::{MemoryGuard, TooManyResources},
+    },
     resource::{IssuerName, ResourceName},
     sequencer::Sequencer,
     token::TokenValue,
@@ -84,13 +87,13 @@ async fn twenty_grants_with_a_forced_expiry_between_each_are_strictly_increasing
 }
 
 /// Presents a token to a guard that accepts the cluster's issuer.
-fn admit(guard: &MemoryGuard, token: u64) -> Verdict {
+fn admit(guard: &MemoryGuard, token: u64) -> Result<(), GuardError<TooManyResources>> {
     let sequencer = Sequencer {
         issuer: IssuerName::new("fencepost").unwrap(),
         resource: ResourceName::new(RESOURCE).unwrap(),
         token: TokenValue::new(token).unwrap(),
     };
-    guard.admit_now(&sequencer).unwrap()
+    guard.admit_now(&sequencer)
 }
 
 fn guard() -> MemoryGuard {
@@ -102,17 +105,17 @@ async fn rejects_a_lower_token_after_a_higher_one_is_accepted() {
     let cluster = Cluster::start_patient().await;
     let tokens = tokens_with_expiries(&cluster, 0..2).await;
     let guard = guard();
-    assert_eq!(admit(&guard, tokens[1]), Verdict::Admitted);
+    assert_eq!(admit(&guard, tokens[1]), Ok(()));
     let (presented, required) = (
         TokenValue::new(tokens[0]).unwrap(),
         TokenValue::new(tokens[1]).unwrap(),
     );
     assert_eq!(
         admit(&guard, tokens[0]),
-        Verdict::Stale {
+        Err(GuardError::Refused(Refusal::Stale {
             presented,
             required
-        }
+        }))
     );
 }
 
@@ -122,7 +125,7 @@ async fn accepts_repeated_writes_with_the_same_token() {
     let tokens = tokens_with_expiries(&cluster, 0..1).await;
     let guard = guard();
     for _ in 0..3 {
-        assert_eq!(admit(&guard, tokens[0]), Verdict::Admitted);
+        assert_eq!(admit(&guard, tokens[0]), Ok(()));
     }
 }
 

@@ -127,11 +127,12 @@ async fn a_recorded_call_is_not_made_again() {
         (named("d"), CallState::Refused("no funds".to_owned())),
     ] {
         let outcome = calls
-            .record(&mut transaction, &grant, &operation, "12 EUR", UNIX_EPOCH)
+            .record(transaction, &grant, &operation, "12 EUR", UNIX_EPOCH)
             .await;
-        let Ok(RecordOutcome::Existing(call)) = outcome else {
+        let Ok((fenced, RecordOutcome::Existing(call))) = outcome else {
             panic!("{outcome:?}")
         };
+        transaction = fenced;
         assert_eq!(call.state, state);
         assert_eq!(call.recorded_at, UNIX_EPOCH + Duration::from_secs(1));
     }

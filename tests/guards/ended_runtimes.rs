@@ -3,7 +3,6 @@
 use std::{fs, path::Path, thread};
 
 use fencepost_guards::{
-    Verdict,
     fenced::{ConditionalStore, FencedResource},
     file::{FileStore, VALUE_BYTES_MAX},
     object::GuardedObjects,
@@ -11,7 +10,7 @@ use fencepost_guards::{
 use fencepost_testing::waiting::block_until;
 use tokio::runtime::Runtime;
 
-use crate::fixtures::{resource, rules, sequencer};
+use crate::fixtures::{Judged as _, resource, rules, sequencer};
 
 /// The ways in which a program ends a runtime.
 const ENDINGS: [fn(Runtime); 2] = [
@@ -52,8 +51,8 @@ where
     let newer = sequencer(older + 1);
     Runtime::new().unwrap().block_on(async {
         let fenced = FencedResource::new(open(directory), rules());
-        let applied = fenced.apply(&account, b"newer", &newer).await.unwrap();
-        assert_eq!(applied, Verdict::Admitted);
+        let applied = fenced.apply(&account, b"newer", &newer).await.verdict();
+        assert_eq!(applied, Ok(()));
         block_until("no write is under way", || !is_under_way(directory));
         let mark = fenced.mark(&account).await.unwrap().unwrap();
         assert_eq!(mark.token, newer.token, "the older value was written last");

@@ -10,7 +10,7 @@ use std::{
 };
 
 use fencepost_guards::{
-    EqualTokens, Foreign, Mark, Verdict,
+    EqualTokens, Foreign, GuardError, Mark, Refusal,
     fenced::{
         ApplyError, CompareAndSwap, ConditionalStore, FencedResource, Put, SwapError, Update,
         Versioned, VersionedStore,
@@ -18,7 +18,7 @@ use fencepost_guards::{
     resource::ResourceName,
 };
 
-use crate::fixtures::{issuer, resource, rules, sequencer, token};
+use crate::fixtures::{Judged as _, issuer, resource, rules, sequencer, token};
 
 fn mark(by: &str, value: u64) -> Mark {
     Mark {
@@ -56,7 +56,10 @@ async fn an_unexplained_refusal_is_an_error_and_never_accepted() {
             .apply(&account, &(), &sequencer(5))
             .await
             .unwrap_err();
-        assert!(matches!(failed, ApplyError::Unexplained { .. }));
+        assert!(matches!(
+            failed,
+            GuardError::Failed(ApplyError::Unexplained { .. })
+        ));
         let message = failed.to_string();
         assert!(
             message.contains(named) && message.contains("bank:account/1:5"),
@@ -66,20 +69,22 @@ async fn an_unexplained_refusal_is_an_error_and_never_accepted() {
     // A mark that explains the refusal gives a verdict.
     let once = rules().equal_tokens(EqualTokens::Once);
     let fenced = FencedResource::new(RefusingStore(Some(mark("bank", 5))), once);
-    let stale = Verdict::Stale {
+    let stale = Err(Refusal::Stale {
         presented: token(5),
         required: token(6),
-    };
+    });
     assert_eq!(
-        fenced.apply(&account, &(), &sequencer(5)).await.unwrap(),
+        fenced.apply(&account, &(), &sequencer(5)).await.verdict(),
         stale
     );
     let fenced = FencedResource::new(RefusingStore(Some(mark("casino", 1))), rules());
-    let foreign = fenced.apply(&account, &(), &sequencer(5)).await.unwrap();
-    assert!(matches!(foreign, Verdict::Foreign(Foreign::Issuer { .. })));
+    let foreign = fenced.apply(&account, &(), &sequencer(5)).await.verdict();
+    assert!(matches!(
+        foreign,
+        Err(Refusal::Foreign(Foreign::Issuer { .. }))
+    ));
     assert!(
         foreign
-            .into_result()
             .unwrap_err()
             .to_string()
             .starts_with("foreign fencing token")
@@ -133,16 +138,16 @@ fn contended_store(others: impl IntoIterator<Item = u64>) -> ContendedStore {
 async fn compare_and_swap_reads_again_after_a_concurrent_write() {
     let account = resource("account/1");
     let fenced = FencedResource::new(CompareAndSwap::new(contended_store([3, 4, 5])), rules());
-    let applied = fenced.apply(&account, &(), &sequencer(5)).await.unwrap();
-    assert_eq!(applied, Verdict::Admitted);
+    let applied = fenced.apply(&account, &(), &sequencer(5)).await.verdict();
+    assert_eq!(applied, Ok(()));
     assert_eq!(fenced.store().store().reads.load(Ordering::Relaxed), 4);
     // It is refused as soon as one of those marks is newer.
     let fenced = FencedResource::new(CompareAndSwap::new(contended_store([3, 9, 4])), rules());
-    let applied = fenced.apply(&account, &(), &sequencer(5)).await.unwrap();
-    let stale = Verdict::Stale {
+    let applied = fenced.apply(&account, &(), &sequencer(5)).await.verdict();
+    let stale = Err(Refusal::Stale {
         presented: token(5),
         required: token(9),
-    };
+    });
     assert_eq!(applied, stale);
 }
 
@@ -155,7 +160,8 @@ async fn compare_and_swap_gives_up_after_so_many_attempts() {
         .apply(&account, &(), &sequencer(5))
         .await
         .unwrap_err();
-    let ApplyError::Store(SwapError::Contended { attempts: 3, .. }) = failed else {
+    let GuardError::Failed(ApplyError::Store(SwapError::Contended { attempts: 3, .. })) = failed
+    else {
         panic!("{failed}");
     };
     let mark = fenced.mark(&account).await.unwrap().unwrap();

@@ -9,14 +9,14 @@ use std::{
 };
 
 use fencepost_guards::{
-    EqualTokens, Verdict,
+    EqualTokens, GuardError, Refusal,
     fenced::{ApplyError, FencedResource},
     file::{Damage, FileError, FileStore},
 };
 use fencepost_testing::{binary::rerun_test, process::Process, scratch, waiting::TIMEOUT};
 use futures_util::future::join_all;
 
-use crate::fixtures::{resource, rules, sequencer, sequencer_for};
+use crate::fixtures::{Judged as _, Verdict, resource, rules, sequencer, sequencer_for};
 
 /// Set in a process that is to write; the value is the directory.
 const WRITER: &str = "FENCEPOST_TEST_FILE_WRITER";
@@ -30,14 +30,14 @@ fn account_file(directory: &Path) -> PathBuf {
 async fn put(store: &FileStore, value: &[u8], token: u64) -> Verdict {
     let fenced = FencedResource::new(store.clone(), rules());
     let (account, sequencer) = (resource("account/1"), sequencer(token));
-    fenced.apply(&account, value, &sequencer).await.unwrap()
+    fenced.apply(&account, value, &sequencer).await.verdict()
 }
 
 #[tokio::test]
 async fn the_files_are_readable_text() {
     let directory = scratch::in_memory();
     let store = FileStore::open(directory.path()).unwrap();
-    assert_eq!(put(&store, b"hello\n", 7).await, Verdict::Admitted);
+    assert_eq!(put(&store, b"hello\n", 7).await, Ok(()));
     let text = fs::read_to_string(account_file(directory.path())).unwrap();
     let (mark, value) = text.split_once('\n').unwrap();
     assert!(mark.contains(" bank:account/1:7 "), "{mark}");
@@ -53,13 +53,13 @@ async fn an_unreadable_file_never_counts_as_no_mark() {
         account_file(directory.path()),
         directory.path().join("moved"),
     );
-    assert_eq!(put(&store, b"hello", 7).await, Verdict::Admitted);
+    assert_eq!(put(&store, b"hello", 7).await, Ok(()));
     fs::rename(&file, &moved).unwrap();
     std::os::unix::fs::symlink(&moved, &file).unwrap();
     let fenced = FencedResource::new(store.clone(), rules());
     let (account, late) = (resource("account/1"), sequencer(6));
-    let refused = fenced.apply(&account, b"late", &late).await.unwrap();
-    assert!(matches!(refused, Verdict::Stale { .. }), "{refused:?}");
+    let refused = fenced.apply(&account, b"late", &late).await.verdict();
+    assert!(matches!(refused, Err(Refusal::Stale { .. })), "{refused:?}");
     // The target is missing, as on a disk that is not mounted.
     let good = fs::read(&moved).unwrap();
     fs::remove_file(&moved).unwrap();
@@ -67,8 +67,8 @@ async fn an_unreadable_file_never_counts_as_no_mark() {
     assert!(failed.to_string().contains("account%2F1.value"), "{failed}");
     assert!(fs::symlink_metadata(&file).unwrap().is_symlink());
     fs::write(&moved, good).unwrap();
-    let refused = fenced.apply(&account, b"late", &late).await.unwrap();
-    assert!(matches!(refused, Verdict::Stale { .. }), "{refused:?}");
+    let refused = fenced.apply(&account, b"late", &late).await.verdict();
+    assert!(matches!(refused, Err(Refusal::Stale { .. })), "{refused:?}");
     // A pipe would block forever.
     fs::remove_file(&file).unwrap();
     let made = Command::new("mkfifo").arg(&file).status().unwrap();
@@ -84,7 +84,7 @@ async fn an_unreadable_file_never_counts_as_no_mark() {
 async fn a_damaged_file_refuses_every_write_and_is_not_changed() {
     let directory = scratch::in_memory();
     let store = FileStore::open(directory.path()).unwrap();
-    assert_eq!(put(&store, b"hello", 7).await, Verdict::Admitted);
+    assert_eq!(put(&store, b"hello", 7).await, Ok(()));
     let file = account_file(directory.path());
     let good = fs::read(&file).unwrap();
     let flipped = |at: usize| {
@@ -109,12 +109,18 @@ async fn a_damaged_file_refuses_every_write_and_is_not_changed() {
         let failed = fenced.apply(&account, b"new", &sequencer(9)).await;
         let failed = failed.expect_err(&shown);
         assert!(
-            matches!(failed, ApplyError::Store(FileError::Damaged { .. })),
+            matches!(
+                failed,
+                GuardError::Failed(ApplyError::Store(FileError::Damaged { .. }))
+            ),
             "{shown}: {failed}"
         );
         assert!(failed.to_string().contains("account%2F1.value is damaged"));
         assert!(
-            fenced.raise(&account, &sequencer(9)).await.is_err(),
+            matches!(
+                fenced.raise(&account, &sequencer(9)).await,
+                Err(GuardError::Failed(_))
+            ),
             "{shown}"
         );
         assert!(fenced.mark(&account).await.is_err(), "{shown}");
@@ -135,15 +141,15 @@ async fn a_damaged_file_refuses_every_write_and_is_not_changed() {
             ..
         }
     ));
-    assert_ne!(put(&store, b"late", 6).await, Verdict::Admitted);
-    assert_eq!(put(&store, b"new", 7).await, Verdict::Admitted);
+    assert_ne!(put(&store, b"late", 6).await, Ok(()));
+    assert_eq!(put(&store, b"new", 7).await, Ok(()));
 }
 
 #[tokio::test]
 async fn the_file_of_another_resource_is_refused() {
     let directory = scratch::in_memory();
     let store = FileStore::open(directory.path()).unwrap();
-    assert_eq!(put(&store, b"hello", 7).await, Verdict::Admitted);
+    assert_eq!(put(&store, b"hello", 7).await, Ok(()));
     let copy = directory.path().join("account%2F2.value");
     fs::copy(account_file(directory.path()), copy).unwrap();
     let fenced = FencedResource::new(store, rules());
@@ -199,7 +205,7 @@ async fn a_process_stopped_under_the_lock_makes_others_fail_and_not_hang() {
     let directory = scratch::in_memory();
     let store = FileStore::open(directory.path()).unwrap();
     let store = store.lock_timeout(Duration::from_millis(30));
-    assert_eq!(put(&store, b"five", 5).await, Verdict::Admitted);
+    assert_eq!(put(&store, b"five", 5).await, Ok(()));
     let locks: Vec<_> = (0..64)
         .map(|number| {
             let path = directory
@@ -216,7 +222,7 @@ async fn a_process_stopped_under_the_lock_makes_others_fail_and_not_hang() {
     // If their timeouts added up, these writers would take a minute.
     let writers = join_all((0..2_000).map(|_| fenced.apply(&account, b"six", &six)));
     for result in tokio::time::timeout(TIMEOUT, writers).await.unwrap() {
-        let Err(ApplyError::Store(failed)) = result else {
+        let Err(GuardError::Failed(ApplyError::Store(failed))) = result else {
             panic!("{result:?}")
         };
         assert!(
@@ -234,7 +240,7 @@ async fn a_process_stopped_under_the_lock_makes_others_fail_and_not_hang() {
     for lock in locks {
         lock.unlock().unwrap();
     }
-    assert_eq!(put(&store, b"six", 6).await, Verdict::Admitted);
+    assert_eq!(put(&store, b"six", 6).await, Ok(()));
 }
 
 /// The body of a writing process. It prints the accepted tokens.
@@ -248,7 +254,7 @@ async fn write_all_tokens(directory: PathBuf) {
         let value = token.to_string().repeat(20_000);
         let (account, sequencer) = (resource("account/1"), sequencer(token));
         let applied = fenced.apply(&account, value.as_bytes(), &sequencer);
-        if applied.await.unwrap() == Verdict::Admitted {
+        if applied.await.verdict().is_ok() {
             println!("\naccepted {token}");
         }
     }
@@ -307,6 +313,6 @@ async fn a_killed_writer_leaves_a_whole_value_and_all_that_was_accepted() {
         let inner = fs::read_dir(directory.path().join(".fencepost")).unwrap();
         let left = inner.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         assert_eq!(left.filter(|name| name.ends_with(".new")).count(), 0);
-        assert_eq!(put(&store, b"next", token + 1).await, Verdict::Admitted);
+        assert_eq!(put(&store, b"next", token + 1).await, Ok(()));
     }
 }

@@ -1,7 +1,9 @@
 //! Sequencers and rules for the tests.
 
+use std::fmt::Debug;
+
 use fencepost_guards::{
-    Refusal, Rules, Verdict,
+    GuardError, Refusal, Rules,
     resource::{IssuerName, ResourceName},
     sequencer::Sequencer,
     sql::{GuardTable, SqlDatabase, SqlError},
@@ -41,20 +43,54 @@ pub(crate) fn rules() -> Rules {
 }
 
 pub(crate) fn stale(presented: u64, required: u64) -> Verdict {
-    Verdict::Stale {
+    Err(Refusal::Stale {
         presented: token(presented),
         required: token(required),
+    })
+}
+
+/// What a guard has decided about a token.
+pub(crate) type Verdict = Result<(), Refusal>;
+
+/// The result of a guard.
+pub(crate) trait Judged {
+    /// Returns the guard's decision, and panics if it has failed instead.
+    #[track_caller]
+    fn verdict(self) -> Verdict;
+}
+
+impl<E: Debug> Judged for Result<(), GuardError<E>> {
+    fn verdict(self) -> Verdict {
+        match self {
+            Ok(()) => Ok(()),
+            Err(GuardError::Refused(refusal)) => Err(refusal),
+            Err(failure) => panic!("{failure:?}"),
+        }
     }
 }
 
-pub(crate) fn verdict(refusal: Refusal) -> Verdict {
-    match refusal {
-        Refusal::Stale {
-            presented,
-            required,
-        } => stale(presented.get(), required.get()),
-        Refusal::Foreign(foreign) => Verdict::Foreign(foreign),
+impl Judged for Result<(), SqlError> {
+    fn verdict(self) -> Verdict {
+        verdict_or_failure(self).unwrap()
     }
+}
+
+/// Separates the decision of an SQL guard from its other errors.
+pub(crate) fn verdict_or_failure(result: Result<(), SqlError>) -> Result<Verdict, SqlError> {
+    match result {
+        Ok(()) => Ok(Ok(())),
+        Err(SqlError::Refused(refusal)) => Ok(Err(refusal)),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns the resource and the refusal of a group, and panics after any other error.
+pub(crate) fn refused_resource(error: SqlError) -> (String, Refusal) {
+    let SqlError::GroupRefused(refused) = &error else {
+        panic!("{error:?}");
+    };
+    assert_eq!(error.refusal(), Some(&refused.refusal));
+    (refused.resource.to_string(), refused.refusal.clone())
 }
 
 /// Fences a transaction, and commits it if the token is admitted.
@@ -63,10 +99,9 @@ pub(crate) async fn fence_and_commit<DB: SqlDatabase>(
     transaction: Transaction<'_, DB>,
     sequencer: &Sequencer,
 ) -> Result<Verdict, SqlError> {
-    match guard.fenced(transaction, sequencer).await {
-        Ok(transaction) => transaction.commit().await?,
-        Err(SqlError::Refused(refusal)) => return Ok(verdict(refusal)),
-        Err(error) => return Err(error),
-    }
-    Ok(Verdict::Admitted)
+    let committed = async {
+        let transaction = guard.fenced(transaction, sequencer).await?;
+        Ok(transaction.commit().await?)
+    };
+    verdict_or_failure(committed.await)
 }

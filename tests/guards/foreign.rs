@@ -1,14 +1,10 @@
 //! A token can only be compared with tokens of the same issuer for the same resource. Any other is refused as
 //! foreign, however high it is.
 
-use fencepost_guards::{
-    Foreign, Guard, Refusal, Rules, Verdict,
-    memory::MemoryGuard,
-    sql::{SqlGuard, WriteOutcome},
-};
+use fencepost_guards::{Foreign, Guard, Refusal, Rules, memory::MemoryGuard, sql::SqlGuard};
 
 use crate::{
-    fixtures::{ACCOUNT, issuer, resource, rules, sequencer, sequencer_for, token},
+    fixtures::{ACCOUNT, Judged as _, issuer, resource, rules, sequencer, sequencer_for, token},
     sql::{
         database::{Database, TestDialect},
         on_each_database,
@@ -32,15 +28,15 @@ fn of_another_issuer(presented: &str) -> Foreign {
 
 async fn refuses_another_issuer(guard: impl Guard) {
     let forged = sequencer_for("casino", ACCOUNT, 1_000_000);
-    let verdict = guard.admit(&sequencer(5)).await.unwrap();
-    assert_eq!(verdict, Verdict::Admitted);
-    let verdict = guard.admit(&forged).await.unwrap();
-    assert_eq!(verdict, Verdict::Foreign(of_another_issuer("casino")));
+    let verdict = guard.admit(&sequencer(5)).await.verdict();
+    assert_eq!(verdict, Ok(()));
+    let verdict = guard.admit(&forged).await.verdict();
+    assert_eq!(verdict, Err(Refusal::Foreign(of_another_issuer("casino"))));
     let low = sequencer_for("casino", ACCOUNT, 1);
-    let verdict = guard.admit(&low).await.unwrap();
+    let verdict = guard.admit(&low).await.verdict();
     assert_eq!(
         verdict,
-        Verdict::Foreign(of_another_issuer("casino")),
+        Err(Refusal::Foreign(of_another_issuer("casino"))),
         "foreign comes before stale"
     );
     let mark = guard.high_water(&resource(ACCOUNT)).await.unwrap().unwrap();
@@ -75,23 +71,26 @@ async fn a_guard_for_another_issuer_than_its_marks_compares_no_tokens<DB: TestDi
     database: Database<DB>,
 ) {
     let guard = sql_guard(&database, rules()).await;
-    assert_eq!(guard.admit(&sequencer(5)).await.unwrap(), Verdict::Admitted);
+    assert_eq!(guard.admit(&sequencer(5)).await.verdict(), Ok(()));
     let renamed = Rules::issued_by(issuer("new-bank"));
     let guard = SqlGuard::new(database.pool(1).await, database.marks(renamed).await);
     let verdict = guard
         .admit(&sequencer_for("new-bank", ACCOUNT, 9))
         .await
-        .unwrap();
-    assert_eq!(verdict, Verdict::Foreign(of_another_issuer("new-bank")));
+        .verdict();
+    assert_eq!(
+        verdict,
+        Err(Refusal::Foreign(of_another_issuer("new-bank")))
+    );
 }
 
 async fn refuses_another_resource(guard: impl Guard) {
     let stray = sequencer_for("bank", "account/2", 9);
-    let expected = Verdict::Foreign(Foreign::Resource {
+    let expected = Err(Refusal::Foreign(Foreign::Resource {
         presented: resource("account/2"),
         expected: resource(ACCOUNT),
-    });
-    assert_eq!(guard.admit(&stray).await.unwrap(), expected);
+    }));
+    assert_eq!(guard.admit(&stray).await.verdict(), expected);
     let mark = guard.high_water(&resource("account/2")).await.unwrap();
     assert_eq!(mark, None);
 }
@@ -120,34 +119,32 @@ async fn a_row_is_written_only_under_the_resource_that_protects_it<DB: TestDiale
         presented: resource("account/2"),
         expected: resource(ACCOUNT),
     };
-    let outcome = write.update(&mut connection).await.unwrap();
-    assert_eq!(outcome, WriteOutcome::Foreign(expected));
+    let outcome = write.update(&mut connection).await.verdict();
+    assert_eq!(outcome, Err(Refusal::Foreign(expected)));
 
     let forged = sequencer_for("casino", ACCOUNT, 9);
     let write = accounts
         .write(&resource(ACCOUNT), &forged)
         .key(DB::number(1))
         .set("balance", DB::number(9));
-    let outcome = write.upsert(&mut connection).await.unwrap();
-    assert_eq!(outcome, WriteOutcome::Foreign(of_another_issuer("casino")));
+    let outcome = write.upsert(&mut connection).await.verdict();
+    assert_eq!(outcome, Err(Refusal::Foreign(of_another_issuer("casino"))));
     assert_eq!(database.account(1).await, Some((0, 0)));
 }
 
 #[test]
 fn a_refusal_says_what_was_presented_and_what_is_required() {
-    let stale = Verdict::Stale {
+    let refusal = Refusal::Stale {
         presented: token(6),
         required: token(7),
     };
-    let refusal = stale.into_result().unwrap_err();
     assert_eq!(
         refusal.to_string(),
         "stale fencing token: presented 6, required at least 7"
     );
-    let foreign = Verdict::Foreign(of_another_issuer("casino")).into_result();
+    let foreign = Refusal::Foreign(of_another_issuer("casino"));
     assert_eq!(
-        foreign.unwrap_err().to_string(),
+        foreign.to_string(),
         "foreign fencing token: issued by \"casino\", but this resource is fenced by \"bank\""
     );
-    assert_eq!(Verdict::Admitted.into_result(), Ok::<(), Refusal>(()));
 }

@@ -3,7 +3,7 @@
 use std::sync::Barrier;
 
 use fencepost_guards::{
-    EqualTokens, Verdict,
+    EqualTokens, GuardError, Refusal,
     memory::{MemoryGuard, TooManyResources},
 };
 
@@ -13,15 +13,15 @@ use crate::fixtures::{rules, sequencer, sequencer_for};
 fn at_its_limit_it_refuses_new_resources_and_forgets_none() {
     let guard = MemoryGuard::new(rules()).resources_max(2);
     let other = |value| sequencer_for("bank", "account/2", value);
-    assert_eq!(guard.admit_now(&sequencer(5)), Ok(Verdict::Admitted));
-    assert_eq!(guard.admit_now(&other(5)), Ok(Verdict::Admitted));
+    assert_eq!(guard.admit_now(&sequencer(5)), Ok(()));
+    assert_eq!(guard.admit_now(&other(5)), Ok(()));
     let third = sequencer_for("bank", "account/3", 5);
     let full = TooManyResources { resources_max: 2 };
-    assert_eq!(guard.admit_now(&third), Err(full));
-    assert_eq!(guard.admit_now(&sequencer(6)), Ok(Verdict::Admitted));
+    assert_eq!(guard.admit_now(&third), Err(GuardError::Failed(full)));
+    assert_eq!(guard.admit_now(&sequencer(6)), Ok(()));
     assert!(matches!(
         guard.admit_now(&other(4)),
-        Ok(Verdict::Stale { .. })
+        Err(GuardError::Refused(Refusal::Stale { .. }))
     ));
 }
 
@@ -33,7 +33,7 @@ fn of_racing_threads_at_most_one_is_admitted_with_a_token_that_counts_once() {
     let race = || {
         start.wait();
         let presented = 1..=last;
-        let admitted = |value: &u64| guard.admit_now(&sequencer(*value)) == Ok(Verdict::Admitted);
+        let admitted = |value: &u64| guard.admit_now(&sequencer(*value)) == Ok(());
         presented.filter(admitted).collect::<Vec<_>>()
     };
     let mut all = std::thread::scope(|scope| {

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use fencepost_guards::{
-    EqualTokens, Foreign, Guard, Rules, Verdict,
+    EqualTokens, Foreign, Guard, Refusal, Rules,
     memory::MemoryGuard,
     sequencer::Sequencer,
-    sql::{GuardTable, SqlGuard, WriteOutcome},
+    sql::{GuardTable, SqlGuard},
 };
 use fencepost_testing::size::{env_number, short_or_full};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::{
-    fixtures::{ACCOUNT, issuer, resource, sequencer_for, stale},
+    fixtures::{ACCOUNT, Judged as _, Verdict, issuer, resource, sequencer_for, stale},
     sql::{
         database::{Database, TestDialect},
         on_each_database,
@@ -33,10 +33,10 @@ struct Model {
 impl Model {
     fn admit(&mut self, sequencer: &Sequencer) -> Verdict {
         if sequencer.issuer.as_str() != "bank" {
-            return Verdict::Foreign(Foreign::Issuer {
+            return Err(Refusal::Foreign(Foreign::Issuer {
                 presented: sequencer.issuer.clone(),
                 expected: issuer("bank"),
-            });
+            }));
         }
         let presented = sequencer.token.get();
         let mark = self
@@ -48,7 +48,7 @@ impl Model {
             return stale(presented, lowest);
         }
         *mark = presented;
-        Verdict::Admitted
+        Ok(())
     }
 }
 
@@ -92,7 +92,7 @@ async fn follows(seed: u64, rng: &mut StdRng, model: &mut Model, guard: impl Gua
     for step in 0..steps {
         let sequencer = random(rng);
         let expected = model.admit(&sequencer);
-        let verdict = guard.admit(&sequencer).await.unwrap();
+        let verdict = guard.admit(&sequencer).await.verdict();
         assert_eq!(
             verdict, expected,
             "FENCEPOST_SEED={seed} step {step}: {sequencer}"
@@ -136,20 +136,10 @@ async fn a_guarded_row_does_what_the_model_does<DB: TestDialect>(database: Datab
             let write = accounts.write(&resource(ACCOUNT), &sequencer);
             let write = write.key(DB::number(row)).set("balance", DB::number(step));
             let outcome = match upsert {
-                true => write.upsert(&mut connection).await.unwrap(),
-                false => write.update(&mut connection).await.unwrap(),
+                true => write.upsert(&mut connection).await.verdict(),
+                false => write.update(&mut connection).await.verdict(),
             };
-            let expected = match model.admit(&sequencer) {
-                Verdict::Admitted => WriteOutcome::Written,
-                Verdict::Stale {
-                    presented,
-                    required,
-                } => WriteOutcome::Stale {
-                    presented,
-                    required,
-                },
-                Verdict::Foreign(foreign) => WriteOutcome::Foreign(foreign),
-            };
+            let expected = model.admit(&sequencer);
             assert_eq!(
                 outcome, expected,
                 "FENCEPOST_SEED={seed} step {step}: {sequencer}"

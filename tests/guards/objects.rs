@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use fencepost_guards::{
-    EqualTokens, Verdict,
+    EqualTokens, GuardError, Refusal,
     fenced::{ApplyError, FencedResource, SwapError},
     object::{GuardedObjects, ObjectError},
 };
@@ -17,7 +17,7 @@ use object_store::{
     local::LocalFileSystem, memory::InMemory, path::Path,
 };
 
-use crate::fixtures::{resource, rules, sequencer, sequencer_for};
+use crate::fixtures::{Judged as _, Verdict, resource, rules, sequencer, sequencer_for};
 
 async fn opened(store: Arc<dyn ObjectStore>) -> FencedResource<GuardedObjects> {
     let objects = GuardedObjects::open(store, "app").await.unwrap();
@@ -81,7 +81,7 @@ impl ObjectStore for FaultyStore {
                 let other = opened(self.inner.clone()).await;
                 for token in (from..to).map(sequencer) {
                     let applied = other.apply(&token.resource, b"other", &token).await;
-                    assert_eq!(applied.unwrap(), Verdict::Admitted);
+                    assert_eq!(applied.verdict(), Ok(()));
                 }
             }
             _ => {}
@@ -145,12 +145,15 @@ async fn overtaken(tokens: Range<u64>, is_repeated: bool) -> Vec<Result<Verdict,
             let (direct, five) = (opened(store.inner.clone()).await, sequencer(5));
             if exists {
                 let raised = direct.raise(&five.resource, &sequencer(4)).await;
-                assert_eq!(raised.unwrap(), Verdict::Admitted);
+                assert_eq!(raised.verdict(), Ok(()));
             }
             let objects = GuardedObjects::open(store, "app").await.unwrap();
             let fenced = FencedResource::new(objects, rules().equal_tokens(equal));
             let applied = fenced.apply(&five.resource, b"other", &five).await;
-            results.push(applied.map_err(|error| error.to_string()));
+            results.push(match applied {
+                Err(GuardError::Failed(error)) => Err(error.to_string()),
+                decided => Ok(decided.verdict()),
+            });
             let mark = direct.mark(&five.resource).await.unwrap().unwrap();
             assert_eq!(mark.token.get(), tokens.clone().last().unwrap_or(5));
         }
@@ -162,7 +165,7 @@ async fn overtaken(tokens: Range<u64>, is_repeated: bool) -> Vec<Result<Verdict,
 async fn a_put_that_is_refused_because_it_was_repeated_is_admitted() {
     for others in [6..6, 5..6, 6..7, 6..69] {
         for result in overtaken(others.clone(), true).await {
-            assert_eq!(result, Ok(Verdict::Admitted), "{others:?}");
+            assert_eq!(result, Ok(Ok(())), "{others:?}");
         }
     }
 }
@@ -171,12 +174,18 @@ async fn a_put_that_is_refused_because_it_was_repeated_is_admitted() {
 async fn a_put_that_lost_a_race_is_stale() {
     for others in [6..7, 6..70] {
         for result in overtaken(others, false).await {
-            assert!(matches!(result, Ok(Verdict::Stale { .. })), "{result:?}");
+            assert!(
+                matches!(result, Ok(Err(Refusal::Stale { .. }))),
+                "{result:?}"
+            );
         }
     }
     // Another caller has used the token, with the same bytes. The last two results are for `Once`.
     for result in &overtaken(5..6, false).await[2..] {
-        assert!(matches!(result, Ok(Verdict::Stale { .. })), "{result:?}");
+        assert!(
+            matches!(result, Ok(Err(Refusal::Stale { .. }))),
+            "{result:?}"
+        );
     }
 }
 
@@ -193,8 +202,8 @@ async fn a_store_without_metadata_still_fences() {
     let fenced = opened(faulty(Fault::NoMetadata)).await;
     for (token, is_admitted) in [(5, true), (6, true), (5, false)] {
         let token = sequencer(token);
-        let verdict = fenced.apply(&token.resource, b"x", &token).await.unwrap();
-        assert_eq!(verdict == Verdict::Admitted, is_admitted);
+        let verdict = fenced.apply(&token.resource, b"x", &token).await.verdict();
+        assert_eq!(verdict.is_ok(), is_admitted);
     }
 }
 
@@ -248,8 +257,8 @@ async fn an_object_without_a_mark_refuses_every_write() {
         fenced
             .apply(&account, b"five", &sequencer(5))
             .await
-            .unwrap(),
-        Verdict::Admitted
+            .verdict(),
+        Ok(())
     );
     let good = store.get(&location).await.unwrap().bytes().await.unwrap();
     for damaged in [&b""[..], b"plain", &good[..good.len() - 1], &good[1..]] {
@@ -261,7 +270,9 @@ async fn an_object_without_a_mark_refuses_every_write() {
         assert!(
             matches!(
                 failed,
-                ApplyError::Store(SwapError::Store(ObjectError::Damaged { .. }))
+                GuardError::Failed(ApplyError::Store(SwapError::Store(
+                    ObjectError::Damaged { .. }
+                )))
             ),
             "{failed}"
         );
@@ -280,7 +291,7 @@ async fn the_same_bytes_under_a_higher_token_are_another_object() {
     let mut bodies = Vec::new();
     for token in [5, 6] {
         let applied = fenced.apply(&account, b"same", &sequencer(token)).await;
-        assert_eq!(applied.unwrap(), Verdict::Admitted);
+        assert_eq!(applied.verdict(), Ok(()));
         bodies.push(store.get(&location).await.unwrap().bytes().await.unwrap());
     }
     assert_ne!(bodies[0], bodies[1]);
@@ -303,8 +314,8 @@ async fn a_caller_that_gives_up_on_a_local_write_keeps_its_turn_to_the_end() {
             () = tokio::task::yield_now() => {}
         }
         let newer = sequencer(2 * token + 1);
-        let applied = fenced.apply(&account, b"newer", &newer).await.unwrap();
-        assert_eq!(applied, Verdict::Admitted);
+        let applied = fenced.apply(&account, b"newer", &newer).await.verdict();
+        assert_eq!(applied, Ok(()));
         let (value, mark) = fenced.store().read(&account).await.unwrap().unwrap();
         assert_eq!((&value[..], mark.token), (&b"newer"[..], newer.token));
     }

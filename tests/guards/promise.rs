@@ -2,13 +2,13 @@
 //! there. The scenarios are the same for every guard.
 
 use fencepost_guards::{
-    EqualTokens, Guard, Rules, Verdict,
+    EqualTokens, Guard, Refusal, Rules,
     memory::MemoryGuard,
-    sql::{GuardTable, SqlGuard, WriteOutcome},
+    sql::{GuardTable, SqlGuard},
 };
 
 use crate::{
-    fixtures::{ACCOUNT, resource, rules, sequencer, sequencer_for, stale, token},
+    fixtures::{ACCOUNT, Judged as _, resource, rules, sequencer, sequencer_for, stale, token},
     sql::{
         database::{Database, TestDialect},
         on_each_database,
@@ -16,37 +16,37 @@ use crate::{
 };
 
 async fn rejects_a_lower_token(guard: impl Guard) {
-    assert_eq!(guard.admit(&sequencer(7)).await.unwrap(), Verdict::Admitted);
-    assert_eq!(guard.admit(&sequencer(6)).await.unwrap(), stale(6, 7));
-    assert_eq!(guard.admit(&sequencer(1)).await.unwrap(), stale(1, 7));
+    assert_eq!(guard.admit(&sequencer(7)).await.verdict(), Ok(()));
+    assert_eq!(guard.admit(&sequencer(6)).await.verdict(), stale(6, 7));
+    assert_eq!(guard.admit(&sequencer(1)).await.verdict(), stale(1, 7));
     let mark = guard.high_water(&resource(ACCOUNT)).await.unwrap();
     assert_eq!(mark.unwrap().token, token(7), "a refusal moves nothing");
-    assert_eq!(guard.admit(&sequencer(8)).await.unwrap(), Verdict::Admitted);
-    assert_eq!(guard.admit(&sequencer(7)).await.unwrap(), stale(7, 8));
+    assert_eq!(guard.admit(&sequencer(8)).await.verdict(), Ok(()));
+    assert_eq!(guard.admit(&sequencer(7)).await.verdict(), stale(7, 8));
 }
 
 async fn accepts_repeated_tokens(guard: impl Guard) {
     for _ in 0..5 {
-        assert_eq!(guard.admit(&sequencer(7)).await.unwrap(), Verdict::Admitted);
+        assert_eq!(guard.admit(&sequencer(7)).await.verdict(), Ok(()));
     }
-    assert_eq!(guard.admit(&sequencer(6)).await.unwrap(), stale(6, 7));
-    assert_eq!(guard.admit(&sequencer(7)).await.unwrap(), Verdict::Admitted);
+    assert_eq!(guard.admit(&sequencer(6)).await.verdict(), stale(6, 7));
+    assert_eq!(guard.admit(&sequencer(7)).await.verdict(), Ok(()));
 }
 
 async fn admits_each_token_once(guard: impl Guard) {
-    assert_eq!(guard.admit(&sequencer(7)).await.unwrap(), Verdict::Admitted);
-    assert_eq!(guard.admit(&sequencer(7)).await.unwrap(), stale(7, 8));
-    assert_eq!(guard.admit(&sequencer(8)).await.unwrap(), Verdict::Admitted);
+    assert_eq!(guard.admit(&sequencer(7)).await.verdict(), Ok(()));
+    assert_eq!(guard.admit(&sequencer(7)).await.verdict(), stale(7, 8));
+    assert_eq!(guard.admit(&sequencer(8)).await.verdict(), Ok(()));
     let last = i64::MAX.unsigned_abs();
     let end = sequencer(last);
-    assert_eq!(guard.admit(&end).await.unwrap(), Verdict::Admitted);
-    assert_eq!(guard.admit(&end).await.unwrap(), stale(last, last));
+    assert_eq!(guard.admit(&end).await.verdict(), Ok(()));
+    assert_eq!(guard.admit(&end).await.verdict(), stale(last, last));
 }
 
 async fn keeps_resources_apart(guard: impl Guard) {
     let other = |value| sequencer_for("bank", "account/2", value);
-    assert_eq!(guard.admit(&sequencer(9)).await.unwrap(), Verdict::Admitted);
-    assert_eq!(guard.admit(&other(3)).await.unwrap(), Verdict::Admitted);
+    assert_eq!(guard.admit(&sequencer(9)).await.verdict(), Ok(()));
+    assert_eq!(guard.admit(&other(3)).await.verdict(), Ok(()));
     // Names are exact: case, blanks inside, and Unicode forms make other resources.
     for name in [
         "Account/1",
@@ -56,13 +56,9 @@ async fn keeps_resources_apart(guard: impl Guard) {
         "cafe\u{301}",
     ] {
         let first = sequencer_for("bank", name, 1);
-        assert_eq!(
-            guard.admit(&first).await.unwrap(),
-            Verdict::Admitted,
-            "{name}"
-        );
+        assert_eq!(guard.admit(&first).await.verdict(), Ok(()), "{name}");
     }
-    assert_eq!(guard.admit(&sequencer(8)).await.unwrap(), stale(8, 9));
+    assert_eq!(guard.admit(&sequencer(8)).await.verdict(), stale(8, 9));
     assert_eq!(
         guard.high_water(&resource("account/3")).await.unwrap(),
         None
@@ -71,9 +67,9 @@ async fn keeps_resources_apart(guard: impl Guard) {
 
 async fn distinguishes_tokens_that_a_float_cannot(guard: impl Guard) {
     let even = 1 << 53;
-    let odd = guard.admit(&sequencer(even + 1)).await.unwrap();
-    assert_eq!(odd, Verdict::Admitted);
-    let verdict = guard.admit(&sequencer(even)).await.unwrap();
+    let odd = guard.admit(&sequencer(even + 1)).await.verdict();
+    assert_eq!(odd, Ok(()));
+    let verdict = guard.admit(&sequencer(even)).await.verdict();
     assert_eq!(verdict, stale(even, even + 1));
 }
 
@@ -140,16 +136,16 @@ async fn a_row_rejects_a_lower_token_after_a_higher_one_is_accepted<DB: TestDial
     let mut write = async |value, balance: i64| {
         let write = accounts.write(&resource(ACCOUNT), &sequencer(value));
         let write = write.key(DB::number(1)).set("balance", DB::number(balance));
-        write.update(&mut connection).await.unwrap()
+        write.update(&mut connection).await.verdict()
     };
-    assert_eq!(write(7, 70).await, WriteOutcome::Written);
-    let refused = WriteOutcome::Stale {
+    assert_eq!(write(7, 70).await, Ok(()));
+    let refused = Err(Refusal::Stale {
         presented: token(6),
         required: token(7),
-    };
+    });
     assert_eq!(write(6, 60).await, refused);
     assert_eq!(database.account(1).await, Some((70, 7)));
-    assert_eq!(write(8, 80).await, WriteOutcome::Written);
+    assert_eq!(write(8, 80).await, Ok(()));
     assert_eq!(database.account(1).await, Some((80, 8)));
 }
 
@@ -163,29 +159,29 @@ async fn a_row_accepts_repeated_writes_with_the_same_token<DB: TestDialect>(
             let write = accounts.write(&resource(ACCOUNT), &sequencer(7));
             write.key(DB::number(1)).set("balance", DB::number(balance))
         };
-        let outcome = write().update(&mut connection).await.unwrap();
-        assert_eq!(outcome, WriteOutcome::Written);
-        let outcome = write().upsert(&mut connection).await.unwrap();
-        assert_eq!(outcome, WriteOutcome::Written);
+        let outcome = write().update(&mut connection).await.verdict();
+        assert_eq!(outcome, Ok(()));
+        let outcome = write().upsert(&mut connection).await.verdict();
+        assert_eq!(outcome, Ok(()));
         assert_eq!(database.account(1).await, Some((balance, 7)));
     }
 }
 
 async fn a_row_accepts_each_token_once_if_configured<DB: TestDialect>(database: Database<DB>) {
     let (accounts, mut connection) = (database.accounts(once()).await, database.connect().await);
-    let refused = WriteOutcome::Stale {
+    let refused = Err(Refusal::Stale {
         presented: token(7),
         required: token(8),
-    };
+    });
     // Account 2 does not exist yet.
     for id in [1, 2] {
         let mut write = async |value| {
             let write = accounts.write(&resource(ACCOUNT), &sequencer(value));
             let write = write.key(DB::number(id)).set("balance", DB::number(1));
-            write.upsert(&mut connection).await.unwrap()
+            write.upsert(&mut connection).await.verdict()
         };
-        assert_eq!(write(7).await, WriteOutcome::Written);
+        assert_eq!(write(7).await, Ok(()));
         assert_eq!(write(7).await, refused);
-        assert_eq!(write(8).await, WriteOutcome::Written);
+        assert_eq!(write(8).await, Ok(()));
     }
 }

@@ -1,7 +1,7 @@
 //! Values and marks in Redis: keys of other types, times to live, and lost data.
 
 use fencepost_guards::{
-    Verdict,
+    GuardError, Refusal,
     fenced::{ApplyError, FencedResource},
     redis::{RedisError, RedisStore},
 };
@@ -13,7 +13,7 @@ use fencepost_testing::{
 use redis::{AsyncCommands as _, aio::MultiplexedConnection};
 
 use crate::{
-    fixtures::{resource, rules, sequencer, sequencer_for, stale, token},
+    fixtures::{Judged as _, Verdict, resource, rules, sequencer, sequencer_for, stale, token},
     stores::connect,
 };
 
@@ -30,7 +30,7 @@ async fn fenced(connection: MultiplexedConnection) -> Fenced {
 async fn put(fenced: &Fenced, value: &str, token: u64) -> Verdict {
     let (account, sequencer) = (resource("account/1"), sequencer(token));
     let applied = fenced.apply(&account, value.as_bytes(), &sequencer).await;
-    applied.unwrap()
+    applied.verdict()
 }
 
 /// A guard and a plain connection to an empty database.
@@ -43,18 +43,18 @@ async fn scene() -> (Fenced, MultiplexedConnection) {
 #[tokio::test]
 async fn the_values_time_to_live_stays_and_a_marks_is_taken_away() {
     let (fenced, mut redis) = scene().await;
-    assert_eq!(put(&fenced, "five", 5).await, Verdict::Admitted);
+    assert_eq!(put(&fenced, "five", 5).await, Ok(()));
     let () = redis.expire(VALUE, 1_000).await.unwrap();
     let () = redis.expire(MARK, 1_000).await.unwrap();
-    assert_eq!(put(&fenced, "six", 6).await, Verdict::Admitted);
+    assert_eq!(put(&fenced, "six", 6).await, Ok(()));
     let left: i64 = redis.ttl(VALUE).await.unwrap();
     assert!((900..=1_000).contains(&left), "{left}");
     assert_eq!(redis.ttl::<_, i64>(MARK).await.unwrap(), -1);
     // Also if only the mark is raised, and exists already.
     let () = redis.expire(MARK, 1_000).await.unwrap();
     let account = resource("account/1");
-    let raised = fenced.raise(&account, &sequencer(6)).await.unwrap();
-    assert_eq!(raised, Verdict::Admitted);
+    let raised = fenced.raise(&account, &sequencer(6)).await.verdict();
+    assert_eq!(raised, Ok(()));
     assert_eq!(redis.ttl::<_, i64>(MARK).await.unwrap(), -1);
     // Deleting a value does not delete its mark.
     let () = redis.del(VALUE).await.unwrap();
@@ -96,7 +96,10 @@ async fn keys_of_another_kind_are_errors_and_nothing_is_changed() {
             .apply(&account, b"new", &sequencer(9))
             .await
             .unwrap_err();
-        let damaged = matches!(failed, ApplyError::Store(RedisError::Damaged(_)));
+        let damaged = matches!(
+            failed,
+            GuardError::Failed(ApplyError::Store(RedisError::Damaged(_)))
+        );
         assert!(damaged, "{command} {words:?}: {failed}");
         assert!(failed.to_string().contains("account%2F1"), "{failed}");
         assert_eq!(dump(&mut redis).await, before, "{command} {words:?}");
@@ -124,7 +127,7 @@ async fn dump(redis: &mut MultiplexedConnection) -> Vec<(String, Vec<u8>)> {
 async fn a_server_that_lost_the_script_is_sent_it_again() {
     let server = Redis::start(Durability::None);
     let fenced = fenced(connect(&server.url()).await).await;
-    assert_eq!(put(&fenced, "five", 5).await, Verdict::Admitted);
+    assert_eq!(put(&fenced, "five", 5).await, Ok(()));
     let mut redis = connect(&server.url()).await;
     let () = redis::cmd("SCRIPT")
         .arg("FLUSH")
@@ -150,7 +153,7 @@ async fn a_server_that_evicts_marks_is_refused() {
 async fn a_server_without_memory_writes_both_or_neither() {
     let server = Redis::start(Durability::None);
     let fenced = fenced(connect(&server.url()).await).await;
-    assert_eq!(put(&fenced, "five", 5).await, Verdict::Admitted);
+    assert_eq!(put(&fenced, "five", 5).await, Ok(()));
     let mut redis = connect(&server.url()).await;
     let set = redis::cmd("CONFIG").arg(&["SET", "maxmemory", "1"]).clone();
     let () = set.query_async(&mut redis).await.unwrap();
@@ -198,7 +201,7 @@ async fn both_keys_of_a_resource_are_in_one_slot_of_a_cluster() {
     for name in ["account/1", "a}b{c", "}{", "{}", "{a", "🦀", "x y"] {
         let sequencer = sequencer_for("bank", name, 5);
         let applied = fenced.apply(&sequencer.resource, b"x", &sequencer).await;
-        assert_eq!(applied.unwrap(), Verdict::Admitted, "{name}");
+        assert_eq!(applied.verdict(), Ok(()), "{name}");
         let (value, _) = fenced
             .store()
             .read(&sequencer.resource)
@@ -219,8 +222,10 @@ async fn killed_while_writing(server: &Redis, after: usize) -> Vec<u64> {
             let sequencer = sequencer(value);
             let text = value.to_string();
             match fenced.apply(&account, text.as_bytes(), &sequencer).await {
-                Ok(applied) => assert_eq!(applied, Verdict::Admitted),
-                Err(ApplyError::Store(error)) => return assert!(error.may_retry(), "{error}"),
+                Ok(()) => {}
+                Err(GuardError::Failed(ApplyError::Store(error))) => {
+                    return assert!(error.may_retry(), "{error}");
+                }
                 Err(error) => panic!("{error}"),
             }
             sender.send(value).unwrap();
@@ -252,7 +257,7 @@ async fn with_every_write_synced_a_killed_server_keeps_all_that_was_accepted() {
         if late > 0 {
             assert!(matches!(
                 put(&fenced, "late", late).await,
-                Verdict::Stale { .. }
+                Err(Refusal::Stale { .. })
             ));
         }
     }
@@ -265,7 +270,7 @@ async fn without_a_log_a_killed_server_loses_marks_and_admits_stale_tokens_as_th
     let fenced = fenced(connect(&server.url()).await).await;
     assert_eq!(fenced.mark(&resource("account/1")).await.unwrap(), None);
     let stale = accepted.last().unwrap() - 1;
-    assert_eq!(put(&fenced, "late", stale).await, Verdict::Admitted);
+    assert_eq!(put(&fenced, "late", stale).await, Ok(()));
 }
 
 #[tokio::test]
@@ -276,7 +281,7 @@ async fn a_failover_loses_what_the_replica_had_not_received_as_the_page_says() {
     let replica = Redis::start_with(Durability::None, &["--replicaof", "127.0.0.1", &port]);
     let mut bare = connect(&primary.url()).await;
     let fenced = fenced(bare.clone()).await;
-    assert_eq!(put(&fenced, "five", 5).await, Verdict::Admitted);
+    assert_eq!(put(&fenced, "five", 5).await, Ok(()));
     // Up to here, both servers have it.
     let received: u32 = redis::cmd("WAIT")
         .arg(&["1", "60000"])
@@ -292,7 +297,7 @@ async fn a_failover_loses_what_the_replica_had_not_received_as_the_page_says() {
         .query_async(&mut promoted)
         .await
         .unwrap();
-    assert_eq!(put(&fenced, "six", 6).await, Verdict::Admitted);
+    assert_eq!(put(&fenced, "six", 6).await, Ok(()));
     let received: u32 = redis::cmd("WAIT")
         .arg(&["1", "50"])
         .query_async(&mut bare)
@@ -307,5 +312,5 @@ async fn a_failover_loses_what_the_replica_had_not_received_as_the_page_says() {
         token(5),
         "the mark is lower than what was acknowledged"
     );
-    assert_eq!(put(&fenced, "late", 5).await, Verdict::Admitted);
+    assert_eq!(put(&fenced, "late", 5).await, Ok(()));
 }

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use fencepost_guards::{Verdict, fenced::FencedResource, redis::RedisStore};
+use fencepost_guards::{Refusal, fenced::FencedResource, redis::RedisStore};
 use fencepost_testing::{
     binary,
     databases::{Durability, Redis},
@@ -12,7 +12,7 @@ use fencepost_testing::{
 };
 
 use crate::{
-    fixtures::{issuer, resource, rules, sequencer_for, token},
+    fixtures::{Judged as _, issuer, resource, rules, sequencer_for, token},
     stores::connect,
 };
 
@@ -226,17 +226,17 @@ async fn the_pages_python_and_rust_fence_each_other() {
     let fenced = FencedResource::new(store.unwrap(), rules());
     for name in NAMES {
         let (resource, by) = (resource(name), |token| sequencer_for("bank", name, token));
-        let late = fenced.apply(&resource, b"rust", &by(4)).await.unwrap();
+        let late = fenced.apply(&resource, b"rust", &by(4)).await.verdict();
         let (presented, required) = (token(4), token(5));
-        let stale = Verdict::Stale {
+        let stale = Err(Refusal::Stale {
             presented,
             required,
-        };
+        });
         assert_eq!(late, stale, "{name}");
         let (value, _) = fenced.store().read(&resource).await.unwrap().unwrap();
         assert_eq!(value.as_deref(), Some(&b"python"[..]), "{name}");
-        let newer = fenced.apply(&resource, b"rust", &by(6)).await.unwrap();
-        assert_eq!(newer, Verdict::Admitted, "{name}");
+        let newer = fenced.apply(&resource, b"rust", &by(6)).await.verdict();
+        assert_eq!(newer, Ok(()), "{name}");
     }
     assert_eq!(write("bank", "5"), all("FENCESTALE"));
     assert_eq!(write("other", "7"), all("FENCEFOREIGN"));

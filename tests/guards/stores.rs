@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use fencepost_guards::{
-    EqualTokens, Foreign, Guard as _, Rules, Verdict,
+    EqualTokens, Foreign, Guard as _, Refusal, Rules,
     fenced::{FencedResource, MarkStore, Update},
     file::FileStore,
     memory::MemoryStore,
@@ -18,7 +18,9 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use redis::aio::MultiplexedConnection;
 use tokio::sync::Barrier;
 
-use crate::fixtures::{issuer, resource, rules, sequencer, sequencer_for, stale, token};
+use crate::fixtures::{
+    Judged as _, Verdict, issuer, resource, rules, sequencer, sequencer_for, stale, token,
+};
 
 /// A store whose values are bytes and can be read back with their token.
 pub(crate) trait Readable: MarkStore<Mutation: Send> + Send + Sync + 'static {
@@ -210,7 +212,7 @@ async fn put<S: Readable>(
 ) -> Verdict {
     let mutation = S::mutation(value);
     let applied = fenced.apply(&sequencer.resource, &mutation, sequencer);
-    applied.await.unwrap()
+    applied.await.verdict()
 }
 
 /// All sharers present their tokens at the same time. Returns the accepted tokens of each.
@@ -227,7 +229,7 @@ async fn race<S: Readable>(
             start.wait().await;
             let mut accepted = Vec::new();
             for value in tokens {
-                if put(&fenced, &value.to_string(), &sequencer(value)).await == Verdict::Admitted {
+                if put(&fenced, &value.to_string(), &sequencer(value)).await == Ok(()) {
                     accepted.push(value);
                 }
             }
@@ -251,10 +253,10 @@ async fn a_stale_write_changes_nothing<S: Readable>(shared: Shared<S>) {
     let account = sequencer(1).resource;
     assert_eq!(fenced.mark(&account).await.unwrap(), None);
     assert_eq!(shared.one().value(&account).await, None);
-    assert_eq!(put(&fenced, "five", &sequencer(5)).await, Verdict::Admitted);
+    assert_eq!(put(&fenced, "five", &sequencer(5)).await, Ok(()));
     assert_eq!(put(&fenced, "four", &sequencer(4)).await, stale(4, 5));
     assert_eq!(shared.one().value(&account).await, Some(("five".into(), 5)));
-    assert_eq!(put(&fenced, "six", &sequencer(6)).await, Verdict::Admitted);
+    assert_eq!(put(&fenced, "six", &sequencer(6)).await, Ok(()));
     assert_eq!(put(&fenced, "five", &sequencer(5)).await, stale(5, 6));
     // Another store that shares the values agrees.
     let other = FencedResource::new(Arc::clone(&shared.stores[1]), rules());
@@ -267,11 +269,11 @@ async fn a_stale_write_changes_nothing<S: Readable>(shared: Shared<S>) {
 
 async fn equal_tokens_write_again_or_once_by_policy<S: Readable>(shared: Shared<S>) {
     let again = FencedResource::new(shared.first(), rules());
-    assert_eq!(put(&again, "a", &sequencer(5)).await, Verdict::Admitted);
-    assert_eq!(put(&again, "b", &sequencer(5)).await, Verdict::Admitted);
+    assert_eq!(put(&again, "a", &sequencer(5)).await, Ok(()));
+    assert_eq!(put(&again, "b", &sequencer(5)).await, Ok(()));
     let once = FencedResource::new(shared.first(), once());
     assert_eq!(put(&once, "c", &sequencer(5)).await, stale(5, 6));
-    assert_eq!(put(&once, "d", &sequencer(6)).await, Verdict::Admitted);
+    assert_eq!(put(&once, "d", &sequencer(6)).await, Ok(()));
     assert_eq!(put(&once, "e", &sequencer(6)).await, stale(6, 7));
     let value = shared.one().value(&sequencer(1).resource).await;
     assert_eq!(value, Some(("d".into(), 6)));
@@ -295,7 +297,7 @@ async fn tokens_are_compared_exactly_to_the_last<S: Readable>(shared: Shared<S>)
     ];
     for (at, value) in increasing.into_iter().enumerate() {
         let written = put(&fenced, &value.to_string(), &sequencer(value)).await;
-        assert_eq!(written, Verdict::Admitted, "{value}");
+        assert_eq!(written, Ok(()), "{value}");
         for lower in &increasing[..at] {
             let refused = put(&fenced, "late", &sequencer(*lower)).await;
             assert_eq!(
@@ -312,40 +314,43 @@ async fn foreign_sequencers_are_never_compared<S: Readable>(shared: Shared<S>) {
     let account = sequencer(1).resource;
     let casino = sequencer_for("casino", "account/1", 900);
     let refused = put(&fenced, "x", &casino).await;
-    assert!(matches!(refused, Verdict::Foreign(Foreign::Issuer { .. })));
-    let other = sequencer_for("bank", "account/2", 900);
-    let value = S::mutation("x");
-    let refused = fenced.apply(&account, &value, &other).await.unwrap();
     assert!(matches!(
         refused,
-        Verdict::Foreign(Foreign::Resource { .. })
+        Err(Refusal::Foreign(Foreign::Issuer { .. }))
+    ));
+    let other = sequencer_for("bank", "account/2", 900);
+    let value = S::mutation("x");
+    let refused = fenced.apply(&account, &value, &other).await.verdict();
+    assert!(matches!(
+        refused,
+        Err(Refusal::Foreign(Foreign::Resource { .. }))
     ));
     assert_eq!(fenced.mark(&account).await.unwrap(), None);
     // A guard without a configured issuer accepts only the first issuer of each resource.
     let open = FencedResource::new(shared.first(), Rules::default());
-    assert_eq!(put(&open, "x", &casino).await, Verdict::Admitted);
+    assert_eq!(put(&open, "x", &casino).await, Ok(()));
     let refused = put(&open, "y", &sequencer(901)).await;
     let expected = Foreign::Issuer {
         presented: issuer("bank"),
         expected: issuer("casino"),
     };
-    assert_eq!(refused, Verdict::Foreign(expected));
+    assert_eq!(refused, Err(Refusal::Foreign(expected)));
     assert_eq!(shared.one().value(&account).await, Some(("x".into(), 900)));
 }
 
 async fn a_mark_can_rise_without_changing_the_value<S: Readable>(shared: Shared<S>) {
     let fenced = FencedResource::new(shared.first(), rules());
     let account = sequencer(1).resource;
-    let raised = fenced.raise(&account, &sequencer(3)).await.unwrap();
-    assert_eq!(raised, Verdict::Admitted);
+    let raised = fenced.raise(&account, &sequencer(3)).await.verdict();
+    assert_eq!(raised, Ok(()));
     assert_eq!(shared.one().value(&account).await, Some((String::new(), 3)));
-    assert_eq!(put(&fenced, "five", &sequencer(5)).await, Verdict::Admitted);
-    let verdict = fenced.admit(&sequencer(5)).await.unwrap();
-    assert_eq!(verdict, Verdict::Admitted);
-    let verdict = fenced.admit(&sequencer(7)).await.unwrap();
-    assert_eq!(verdict, Verdict::Admitted);
+    assert_eq!(put(&fenced, "five", &sequencer(5)).await, Ok(()));
+    let verdict = fenced.admit(&sequencer(5)).await.verdict();
+    assert_eq!(verdict, Ok(()));
+    let verdict = fenced.admit(&sequencer(7)).await.verdict();
+    assert_eq!(verdict, Ok(()));
     assert_eq!(shared.one().value(&account).await, Some(("five".into(), 7)));
-    let verdict = fenced.admit(&sequencer(6)).await.unwrap();
+    let verdict = fenced.admit(&sequencer(6)).await.verdict();
     assert_eq!(verdict, stale(6, 7));
     let mark = fenced.high_water(&account).await.unwrap().unwrap();
     assert_eq!((mark.issuer, mark.token), (issuer("bank"), token(7)));
@@ -391,7 +396,7 @@ async fn odd_names_stay_apart<S: Readable>(shared: Shared<S>) {
     ];
     for (at, name) in (10..).zip(&names) {
         let written = put(&fenced, name, &sequencer_for("bank", name, at)).await;
-        assert_eq!(written, Verdict::Admitted, "{name}");
+        assert_eq!(written, Ok(()), "{name}");
     }
     for (at, name) in (10..).zip(&names) {
         let value = shared.one().value(&resource(name)).await;
@@ -444,7 +449,10 @@ async fn every_store_does_what_the_model_does<S: Readable>(shared: Shared<S>) {
         let sequencer = sequencer_for("bank", names[of], presented);
         let only_raise = rng.random_ratio(1, 4);
         let applied = if only_raise {
-            fenced.raise(&sequencer.resource, &sequencer).await.unwrap()
+            fenced
+                .raise(&sequencer.resource, &sequencer)
+                .await
+                .verdict()
         } else {
             put(&fenced, &step.to_string(), &sequencer).await
         };
@@ -453,7 +461,7 @@ async fn every_store_does_what_the_model_does<S: Readable>(shared: Shared<S>) {
         if presented < lowest {
             assert_eq!(applied, stale(presented, lowest), "step {step}");
         } else {
-            assert_eq!(applied, Verdict::Admitted, "step {step}");
+            assert_eq!(applied, Ok(()), "step {step}");
             *mark = presented;
             if !only_raise {
                 *value = step.to_string();

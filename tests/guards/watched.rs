@@ -3,7 +3,7 @@
 use std::{convert::Infallible, fmt, io, sync::Arc};
 
 use fencepost_guards::{
-    Foreign, Guard, Mark, Rules, TokenProblem, Verdict,
+    Foreign, Guard, GuardError, Mark, Refusal, Rules, TokenProblem,
     fenced::FencedResource,
     memory::{MemoryGuard, MemoryStore},
     monitoring::{Counts, Mode, Monitor, Monitored, openmetrics},
@@ -11,7 +11,9 @@ use fencepost_guards::{
     sequencer::Sequencer,
 };
 
-use crate::fixtures::{ACCOUNT, issuer, resource, rules, sequencer, sequencer_for, stale, token};
+use crate::fixtures::{
+    ACCOUNT, Judged as _, Verdict, issuer, resource, rules, sequencer, sequencer_for, stale, token,
+};
 
 fn watch(mode: Mode) -> Arc<Monitor> {
     Arc::new(Monitor::new("accounts", mode))
@@ -25,10 +27,10 @@ async fn high<G: Guard>(guard: &G) -> u64 {
 #[tokio::test]
 async fn an_enforcing_guard_refuses_and_counts() {
     let guard = Monitored::new(MemoryGuard::new(rules()), watch(Mode::Enforce));
-    assert_eq!(guard.admit(&sequencer(5)).await, Ok(Verdict::Admitted));
-    assert_eq!(guard.admit(&sequencer(4)).await, Ok(stale(4, 5)));
+    assert_eq!(guard.admit(&sequencer(5)).await, Ok(()));
+    assert_eq!(guard.admit(&sequencer(4)).await.verdict(), stale(4, 5));
     let foreign = guard.admit(&sequencer_for("casino", ACCOUNT, 9)).await;
-    assert!(matches!(foreign, Ok(Verdict::Foreign(_))));
+    assert!(matches!(foreign.verdict(), Err(Refusal::Foreign(_))));
     for why in unjudged() {
         assert!(!guard.allows_unfenced(&why), "{why:?}");
     }
@@ -66,7 +68,7 @@ async fn what_observes_refuses_nothing_and_never_lowers_the_mark() {
         sequencer(3),
         sequencer(6),
     ] {
-        assert_eq!(guard.admit(&presented).await, Ok(Verdict::Admitted));
+        assert_eq!(guard.admit(&presented).await, Ok(()));
     }
     assert_eq!(high(&guard).await, 6);
     for why in unjudged() {
@@ -84,9 +86,9 @@ async fn what_observes_refuses_nothing_and_never_lowers_the_mark() {
     assert_eq!(guard.monitor().counts(), counts);
     // The mode can change between two calls.
     guard.monitor().set_mode(Mode::Enforce);
-    assert_eq!(guard.admit(&sequencer(5)).await, Ok(stale(5, 6)));
+    assert_eq!(guard.admit(&sequencer(5)).await.verdict(), stale(5, 6));
     guard.monitor().set_mode(Mode::Observe);
-    assert_eq!(guard.admit(&sequencer(5)).await, Ok(Verdict::Admitted));
+    assert_eq!(guard.admit(&sequencer(5)).await, Ok(()));
     assert_eq!(high(&guard).await, 6);
 }
 
@@ -100,8 +102,8 @@ struct StoreUnavailable;
 impl Guard for FailingGuard {
     type Error = StoreUnavailable;
 
-    async fn admit(&self, _: &Sequencer) -> Result<Verdict, StoreUnavailable> {
-        Err(StoreUnavailable)
+    async fn admit(&self, _: &Sequencer) -> Result<(), GuardError<StoreUnavailable>> {
+        Err(GuardError::Failed(StoreUnavailable))
     }
 
     async fn high_water(&self, _: &ResourceName) -> Result<Option<Mark>, StoreUnavailable> {
@@ -112,7 +114,7 @@ impl Guard for FailingGuard {
 #[tokio::test]
 async fn a_failing_guard_refuses_nothing_while_it_observes() {
     let guard = Monitored::new(FailingGuard, watch(Mode::Observe));
-    assert_eq!(guard.admit(&sequencer(5)).await.unwrap(), Verdict::Admitted);
+    assert_eq!(guard.admit(&sequencer(5)).await.verdict(), Ok(()));
     guard.monitor().set_mode(Mode::Enforce);
     assert!(guard.admit(&sequencer(5)).await.is_err());
     let counts = guard.monitor().counts();
@@ -133,7 +135,7 @@ fn values(rules: Rules) -> Values {
 
 async fn apply(values: &Values, value: &'static str, sequencer: &Sequencer) -> Verdict {
     let applied = values.apply(&resource(ACCOUNT), &value, sequencer).await;
-    applied.unwrap()
+    applied.verdict()
 }
 
 fn now(values: &Values) -> (Option<&'static str>, Mark) {
@@ -143,14 +145,8 @@ fn now(values: &Values) -> (Option<&'static str>, Mark) {
 #[tokio::test]
 async fn a_stale_write_that_passes_leaves_the_mark_where_it_is() {
     let values = values(rules());
-    assert_eq!(
-        apply(&values, "five", &sequencer(5)).await,
-        Verdict::Admitted
-    );
-    assert_eq!(
-        apply(&values, "four", &sequencer(4)).await,
-        Verdict::Admitted
-    );
+    assert_eq!(apply(&values, "five", &sequencer(5)).await, Ok(()));
+    assert_eq!(apply(&values, "four", &sequencer(4)).await, Ok(()));
     let mark = Mark {
         issuer: issuer("bank"),
         token: token(5),
@@ -171,15 +167,12 @@ async fn a_stale_write_that_passes_leaves_the_mark_where_it_is() {
 async fn a_foreign_write_that_passes_does_not_make_its_issuer_the_rightful_one() {
     let values = values(rules());
     let casino = sequencer_for("casino", ACCOUNT, 900);
-    assert_eq!(apply(&values, "dice", &casino).await, Verdict::Admitted);
+    assert_eq!(apply(&values, "dice", &casino).await, Ok(()));
     assert_eq!(now(&values).0, Some("dice"));
     let other = sequencer_for("bank", "account/2", 900);
-    assert_eq!(apply(&values, "two", &other).await, Verdict::Admitted);
+    assert_eq!(apply(&values, "two", &other).await, Ok(()));
     values.monitor().set_mode(Mode::Enforce);
-    assert_eq!(
-        apply(&values, "five", &sequencer(5)).await,
-        Verdict::Admitted
-    );
+    assert_eq!(apply(&values, "five", &sequencer(5)).await, Ok(()));
     assert_eq!(values.monitor().counts().foreign, 2);
 }
 
@@ -193,16 +186,16 @@ async fn the_highest_token_is_handed_on_whenever_it_rises() {
         sequencer_for("bank", "account/2", 9),
         sequencer(7),
     ] {
-        assert_eq!(guard.admit(&presented).await, Ok(Verdict::Admitted));
+        assert_eq!(guard.admit(&presented).await, Ok(()));
     }
     // The channel keeps only the highest of the three.
     feedback.changed().await.unwrap();
     let highest = feedback.borrow_and_update().clone().unwrap();
     assert_eq!(highest, sequencer_for("bank", "account/2", 9));
-    assert_eq!(guard.admit(&sequencer(8)).await, Ok(Verdict::Admitted));
-    assert_eq!(guard.admit(&sequencer(6)).await, Ok(stale(6, 8)));
+    assert_eq!(guard.admit(&sequencer(8)).await, Ok(()));
+    assert_eq!(guard.admit(&sequencer(6)).await.verdict(), stale(6, 8));
     assert!(!feedback.has_changed().unwrap(), "neither rose above 9");
-    assert_eq!(guard.admit(&sequencer(10)).await, Ok(Verdict::Admitted));
+    assert_eq!(guard.admit(&sequencer(10)).await, Ok(()));
     assert!(feedback.has_changed().unwrap());
     let highest = guard.monitor().highest();
     assert_eq!(
@@ -244,8 +237,8 @@ async fn a_token_that_was_never_issued_is_logged_as_an_error_with_the_remedy() {
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let logged = tracing::subscriber::set_default(subscriber);
     let guard = Monitored::new(MemoryGuard::new(rules()), watch(Mode::Observe));
-    assert_eq!(guard.admit(&sequencer(9)).await, Ok(Verdict::Admitted));
-    assert_eq!(guard.admit(&sequencer(3)).await, Ok(Verdict::Admitted));
+    assert_eq!(guard.admit(&sequencer(9)).await, Ok(()));
+    assert_eq!(guard.admit(&sequencer(3)).await, Ok(()));
     guard.monitor().record_ahead(&sequencer(9), Some(token(4)));
     drop(logged);
     assert_eq!(guard.monitor().counts().ahead, 1);
@@ -282,7 +275,7 @@ async fn the_counts_are_text_that_prometheus_reads() -> Result<(), Infallible> {
     ];
     let guard = Monitored::new(MemoryGuard::new(rules()), Arc::clone(&watches[0]));
     for value in [5, 4, 6] {
-        let _ = guard.admit(&sequencer(value)).await.unwrap();
+        let _ = guard.admit(&sequencer(value)).await.verdict();
     }
     watches[1].record_missing(Some(&resource("job/1")));
     let text = openmetrics(watches.iter().map(|watch| &**watch));

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use fencepost_core::guard::{Rules, Verdict, memory::MemoryGuard};
+use fencepost_core::guard::{Rules, memory::MemoryGuard};
 use fencepost_core::sequencer::{MissingIssuer, PresentedToken, Sequencer};
 use fencepost_core::token::TokenValue;
 use fencepost_guards::http::{GuardLayer, StaleAnswer, resource_of_token};
@@ -86,7 +86,7 @@ fn check_request(input: &[u8]) -> bool {
 fn check_layer(headers: HeaderMap, bytes_max: usize) {
     let mark: Sequencer = "prod:accounts/1:100".parse().unwrap();
     let guard = MemoryGuard::new(Rules::issued_by(mark.issuer.clone()));
-    assert_eq!(guard.admit_now(&mark), Ok(Verdict::Admitted));
+    assert_eq!(guard.admit_now(&mark), Ok(()));
     let layer = GuardLayer::new(guard, mark.issuer.clone()).bound_to(resource_of_token);
     let service = layer.layer(service_fn(move |request: Request<()>| {
         let admitted = request.extensions().get::<Sequencer>().unwrap();

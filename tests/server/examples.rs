@@ -7,8 +7,7 @@ use std::time::Duration;
 use fencepost::grant::Ttl;
 use fencepost::guard::EqualTokens;
 use fencepost::{
-    AdmitOutcome, Change, Client, EventKind, HoldError, Options, ResumeError, TicketRefusedReason,
-    WatchOptions,
+    Change, Client, EventKind, HoldError, Options, ResumeError, TicketRefusedReason, WatchOptions,
 };
 use fencepost_guards::{
     Rules,
@@ -132,13 +131,13 @@ async fn shared_lock() -> Outcome {
 
     let held = client.hold_exclusive(&catalog).wait(MINUTE).await?;
     let tokens = held.sequencers();
-    let transaction = marks.fenced_all(database.begin().await?, tokens).await??;
+    let transaction = marks.fenced_all(database.begin().await?, tokens).await?;
     transaction.commit().await?;
     held.release().await?;
 
     // The database now refuses a shared holder that was paused.
-    let late = marks.fenced_all(database.begin().await?, [&old]).await?;
-    assert!(late.is_err());
+    let late = marks.fenced_all(database.begin().await?, [&old]).await;
+    assert!(late.is_err_and(|error| error.refusal().is_some()));
     Ok(())
 }
 
@@ -234,10 +233,9 @@ async fn guard_register() -> Outcome {
     lock.release().await?;
 
     let lock = client.hold(&printer).await?;
-    let outcome = client.admit(lock.sequencer(), equal).await?;
-    assert_eq!(outcome, AdmitOutcome::Admitted); // Use the printer only then.
-    let outcome = client.admit(&old, equal).await?;
-    assert!(matches!(outcome, AdmitOutcome::Stale { .. }));
+    client.admit(lock.sequencer(), equal).await?; // Use the printer only after this.
+    let late = client.admit(&old, equal).await;
+    assert!(late.is_err_and(|error| error.refusal().is_some()));
     Ok(())
 }
 

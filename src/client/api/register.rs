@@ -4,7 +4,7 @@
 //! there: an `admit` at the cluster and a write elsewhere are two steps, and a newer holder can write between
 //! them.
 
-use fencepost_core::guard::{EqualTokens, Foreign, Guard, Mark, Verdict};
+use fencepost_core::guard::{EqualTokens, Foreign, Guard, GuardError, Mark, Refusal};
 use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::TokenValue;
@@ -14,29 +14,6 @@ use super::Client;
 use super::convert::{DecodeError, required};
 use crate::base::error::Error;
 use crate::transport::method::{Admit, AdmitOnce, HighWater, Method, Report};
-
-/// The register's decision about a token.
-#[must_use = "write only if the register admitted the token"]
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AdmitOutcome {
-    /// The write may proceed. The mark is now at this token, and the register rejects all lower ones.
-    Admitted,
-    /// A newer holder has used the resource. With [`EqualTokens::Once`], this token may also have been used
-    /// before. A retry does not help.
-    Stale {
-        /// The rejected token.
-        presented: TokenValue,
-        /// The lowest token that the answering node would have admitted.
-        required: TokenValue,
-    },
-    /// The token comes from another issuer and was not compared.
-    Foreign {
-        /// The issuer of this cluster.
-        expected: IssuerName,
-    },
-    /// The token is greater than every token that the cluster has issued. Nothing was changed.
-    Ahead(AheadToken),
-}
 
 /// The issuer's answer to a reported token.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,27 +53,45 @@ fn last_issued(token: &Option<TokenValue>) -> String {
 }
 
 impl Client {
-    /// Presents a token to the guard register. The register admits it and raises the mark of its resource, or
-    /// rejects it.
+    /// Presents a token to the guard register, and fails unless the register admits it. The mark of its resource
+    /// is then at this token, and the register refuses all lower ones.
+    ///
+    /// ```no_run
+    /// # use fencepost::{Client, guard::EqualTokens, sequencer::Sequencer};
+    /// # fn open_door() {}
+    /// # async fn example(client: Client, sequencer: Sequencer) -> Result<(), Box<dyn std::error::Error>> {
+    /// client.admit(&sequencer, EqualTokens::MayWriteAgain).await?;
+    /// open_door();
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// There is no outcome to inspect:
+    ///
+    /// ```compile_fail,E0432
+    /// use fencepost::AdmitOutcome;
+    /// ```
     ///
     /// # Errors
     ///
-    /// The caller must not write after an error, because the mark is then unknown. With
-    /// [`EqualTokens::MayWriteAgain`] the call is safe to repeat, and the client retries it until its timeout.
+    /// [`GuardError::Refused`] for a stale or foreign token, and otherwise a [`GuardRegisterError`]. The caller must
+    /// not act after any of them.
+    ///
+    /// With [`EqualTokens::MayWriteAgain`] the call is safe to repeat, and the client retries it until its timeout.
     /// With [`EqualTokens::Once`] a lost response is an [`UnknownOutcome`](crate::ErrorKind::UnknownOutcome):
-    /// this call may have used up the token, and a second one would then report [`Stale`](AdmitOutcome::Stale).
+    /// this call may have used up the token, and a second one would then report [`Stale`](Refusal::Stale).
     pub async fn admit(
         &self,
         sequencer: &Sequencer,
         equal: EqualTokens,
-    ) -> Result<AdmitOutcome, Error> {
-        match equal {
+    ) -> Result<(), GuardError<GuardRegisterError>> {
+        let answered = match equal {
             EqualTokens::MayWriteAgain => self.admit_as::<Admit>(sequencer, false).await,
             EqualTokens::Once => self.admit_as::<AdmitOnce>(sequencer, true).await,
-        }
+        };
+        answered.map_err(|error| GuardError::Failed(error.into()))?
     }
 
-    async fn admit_as<M>(&self, sequencer: &Sequencer, once: bool) -> Result<AdmitOutcome, Error>
+    async fn admit_as<M>(&self, sequencer: &Sequencer, once: bool) -> Result<Admission, Error>
     where
         M: Method<Request = v1::AdmitRequest, Response = v1::AdmitResponse>,
     {
@@ -106,8 +101,10 @@ impl Client {
             token: sequencer.token.get(),
             once,
         };
-        self.call::<M, _>(request, |response| decode_admit(response.outcome))
-            .await
+        self.call::<M, _>(request, |response| {
+            decode_admit(response.outcome, sequencer)
+        })
+        .await
     }
 
     /// Returns the high-water mark of a resource, for monitoring. The read is linearizable, but the mark can
@@ -149,19 +146,27 @@ impl Client {
     }
 }
 
-fn decode_admit(outcome: Option<admit_response::Outcome>) -> Result<AdmitOutcome, DecodeError> {
+/// The register's answer to a presented token.
+type Admission = Result<(), GuardError<GuardRegisterError>>;
+
+fn decode_admit(
+    outcome: Option<admit_response::Outcome>,
+    sequencer: &Sequencer,
+) -> Result<Admission, DecodeError> {
     use admit_response::Outcome;
-    Ok(match required(outcome, "outcome")? {
-        Outcome::Admitted(_) => AdmitOutcome::Admitted,
-        Outcome::Stale(stale) => AdmitOutcome::Stale {
+    let error = match required(outcome, "outcome")? {
+        Outcome::Admitted(_) => return Ok(Ok(())),
+        Outcome::Stale(stale) => GuardError::Refused(Refusal::Stale {
             presented: TokenValue::new(stale.presented)?,
             required: TokenValue::new(stale.required)?,
-        },
-        Outcome::Foreign(foreign) => AdmitOutcome::Foreign {
+        }),
+        Outcome::Foreign(foreign) => GuardError::Refused(Refusal::Foreign(Foreign::Issuer {
+            presented: sequencer.issuer.clone(),
             expected: IssuerName::new(foreign.expected_issuer)?,
-        },
-        Outcome::Ahead(wire) => AdmitOutcome::Ahead(decode_ahead(wire)?),
-    })
+        })),
+        Outcome::Ahead(wire) => GuardError::Failed(decode_ahead(wire)?.into()),
+    };
+    Ok(Err(error))
 }
 
 fn decode_report(outcome: Option<report_response::Outcome>) -> Result<ReportOutcome, DecodeError> {
@@ -217,22 +222,8 @@ pub enum GuardRegisterError {
 impl Guard for GuardRegister {
     type Error = GuardRegisterError;
 
-    async fn admit(&self, sequencer: &Sequencer) -> Result<Verdict, GuardRegisterError> {
-        match self.client.admit(sequencer, self.equal).await? {
-            AdmitOutcome::Admitted => Ok(Verdict::Admitted),
-            AdmitOutcome::Stale {
-                presented,
-                required,
-            } => Ok(Verdict::Stale {
-                presented,
-                required,
-            }),
-            AdmitOutcome::Foreign { expected } => Ok(Verdict::Foreign(Foreign::Issuer {
-                presented: sequencer.issuer.clone(),
-                expected,
-            })),
-            AdmitOutcome::Ahead(ahead) => Err(ahead.into()),
-        }
+    async fn admit(&self, sequencer: &Sequencer) -> Result<(), GuardError<GuardRegisterError>> {
+        self.client.admit(sequencer, self.equal).await
     }
 
     async fn high_water(

@@ -12,7 +12,7 @@ use std::{
 use crate::{resource::ResourceName, sequencer::Sequencer};
 
 use super::{
-    Guard, Mark, Rules, Verdict,
+    Guard, GuardError, Mark, Rules,
     fenced::{ConditionalStore, MarkStore, Update},
 };
 
@@ -60,36 +60,34 @@ impl MemoryGuard {
     }
 
     /// [`Guard::admit`] for synchronous callers.
-    pub fn admit_now(&self, sequencer: &Sequencer) -> Result<Verdict, TooManyResources> {
+    pub fn admit_now(&self, sequencer: &Sequencer) -> Result<(), GuardError<TooManyResources>> {
         // A poisoned lock is safe to use: no code that can panic runs while it is held, and marks are
         // replaced whole.
         let mut marks = self.marks.lock().unwrap_or_else(PoisonError::into_inner);
-        let verdict = self.rules.judge(sequencer, marks.get(&sequencer.resource));
-        if verdict != Verdict::Admitted {
-            return Ok(verdict);
-        }
+        self.rules
+            .judge(sequencer, marks.get(&sequencer.resource))?;
         if let Some(mark) = marks.get_mut(&sequencer.resource) {
             mark.token = sequencer.token;
-            return Ok(verdict);
+            return Ok(());
         }
         if marks.len() >= self.resources_max {
-            return Err(TooManyResources {
+            return Err(GuardError::Failed(TooManyResources {
                 resources_max: self.resources_max,
-            });
+            }));
         }
         let mark = Mark {
             issuer: sequencer.issuer.clone(),
             token: sequencer.token,
         };
         marks.insert(sequencer.resource.clone(), mark);
-        Ok(verdict)
+        Ok(())
     }
 }
 
 impl Guard for MemoryGuard {
     type Error = TooManyResources;
 
-    async fn admit(&self, sequencer: &Sequencer) -> Result<Verdict, TooManyResources> {
+    async fn admit(&self, sequencer: &Sequencer) -> Result<(), GuardError<TooManyResources>> {
         self.admit_now(sequencer)
     }
 

@@ -32,19 +32,41 @@ use crate::{
 /// Implementations guarantee:
 ///
 /// - `admit` is atomic with respect to every other `admit` on the same marks, also from other processes.
-/// - When `admit` returns [`Admitted`](Verdict::Admitted), the mark is raised, durably if the store is durable.
-/// - Any other verdict has changed nothing. An error may have raised the mark to the presented token, which is safe.
+/// - When `admit` returns `Ok`, the mark is raised, durably if the store is durable.
+/// - A refusal has changed nothing. A failure may have raised the mark to the presented token, which is safe.
+///
+/// Every refusal is an error, so `?` stops a stale holder:
+///
+/// ```
+/// # use fencepost_core::{guard::{Guard, GuardError}, sequencer::Sequencer};
+/// # fn open_door() {}
+/// async fn enter<G: Guard>(guard: &G, sequencer: &Sequencer) -> Result<(), GuardError<G::Error>> {
+///     guard.admit(sequencer).await?;
+///     open_door();
+///     Ok(())
+/// }
+/// ```
+///
+/// Nothing is left to inspect after it:
+///
+/// ```compile_fail,E0599
+/// # use fencepost_core::{guard::{Guard, GuardError}, sequencer::Sequencer};
+/// async fn enter<G: Guard>(guard: &G, sequencer: &Sequencer) -> Result<(), GuardError<G::Error>> {
+///     guard.admit(sequencer).await?.into_result()?;
+///     Ok(())
+/// }
+/// ```
 pub trait Guard {
-    /// A failure of the store. Rejections are [`Verdict`]s, not errors.
+    /// A failure of the store, as opposed to a [`Refusal`].
     type Error: Error + Send + Sync + 'static;
 
     /// Compares the token with the mark of its resource and raises the mark if the token is admitted.
     ///
-    /// On an error the caller must not write. Repeating the call with the same sequencer is always safe.
+    /// After any error the caller must not write. Repeating the call with the same sequencer is always safe.
     fn admit(
         &self,
         sequencer: &Sequencer,
-    ) -> impl Future<Output = Result<Verdict, Self::Error>> + Send;
+    ) -> impl Future<Output = Result<(), GuardError<Self::Error>>> + Send;
 
     /// Returns the highest token admitted for `resource`, for monitoring and tests.
     ///
@@ -68,7 +90,7 @@ pub trait Guard {
 impl<G: Guard + Send + Sync> Guard for Arc<G> {
     type Error = G::Error;
 
-    async fn admit(&self, sequencer: &Sequencer) -> Result<Verdict, G::Error> {
+    async fn admit(&self, sequencer: &Sequencer) -> Result<(), GuardError<G::Error>> {
         G::admit(self, sequencer).await
     }
 
@@ -92,14 +114,34 @@ pub enum TokenProblem {
     Foreign(Foreign),
 }
 
-/// A guard's decision about one sequencer.
-#[must_use = "a write must not go on unless the guard admitted it"]
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
-    /// The write may proceed. The mark is now at the presented token.
-    Admitted,
-    /// A newer holder has already been admitted. Nothing was changed. Do not retry: the holder has lost its
-    /// lease and must acquire the lock again.
+/// Why a guard has not admitted a token. `E` is the error of its store.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum GuardError<E> {
+    /// The token is stale or foreign. Nothing was changed, and a retry does not help.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The guard could not decide.
+    #[error(transparent)]
+    Failed(E),
+}
+
+impl<E> GuardError<E> {
+    /// Returns the refusal, or `None` for a failure.
+    #[must_use]
+    pub fn refusal(&self) -> Option<&Refusal> {
+        match self {
+            Self::Refused(refusal) => Some(refusal),
+            Self::Failed(_) => None,
+        }
+    }
+}
+
+/// Why a guard has refused a token. Nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// A newer holder has already been admitted. Do not retry: the holder has lost its lease and must acquire
+    /// the lock again.
+    #[error("stale fencing token: presented {presented}, required at least {required}")]
     Stale {
         /// The rejected token.
         presented: TokenValue,
@@ -108,38 +150,6 @@ pub enum Verdict {
     },
     /// The token belongs to another issuer or resource. It was not compared, because such tokens are not
     /// comparable.
-    Foreign(Foreign),
-}
-
-impl Verdict {
-    /// Converts a rejection into an error, for use with `?`.
-    pub fn into_result(self) -> Result<(), Refusal> {
-        match self {
-            Self::Admitted => Ok(()),
-            Self::Stale {
-                presented,
-                required,
-            } => Err(Refusal::Stale {
-                presented,
-                required,
-            }),
-            Self::Foreign(foreign) => Err(Refusal::Foreign(foreign)),
-        }
-    }
-}
-
-/// A rejecting [`Verdict`] as an error.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// See [`Verdict::Stale`].
-    #[error("stale fencing token: presented {presented}, required at least {required}")]
-    Stale {
-        /// The rejected token.
-        presented: TokenValue,
-        /// The lowest token that would have been admitted.
-        required: TokenValue,
-    },
-    /// See [`Verdict::Foreign`].
     #[error("foreign fencing token: {0}")]
     Foreign(#[from] Foreign),
 }

@@ -9,7 +9,7 @@ use crate::{
     token::TokenValue,
 };
 
-use super::{Foreign, Mark, Verdict};
+use super::{Foreign, Mark, Refusal};
 
 /// How a guard treats a token that equals the mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -84,23 +84,23 @@ impl Rules {
         foreign_issuer(&sequencer.issuer, expected)
     }
 
-    /// Compares a sequencer with the mark of its resource.
-    pub fn judge(&self, sequencer: &Sequencer, mark: Option<&Mark>) -> Verdict {
+    /// Compares a sequencer with the mark of its resource, and fails unless it may write.
+    pub fn judge(&self, sequencer: &Sequencer, mark: Option<&Mark>) -> Result<(), Refusal> {
         if let Some(foreign) = self.foreign(sequencer) {
-            return Verdict::Foreign(foreign);
+            return Err(foreign.into());
         }
         let Some(mark) = mark else {
-            return Verdict::Admitted;
+            return Ok(());
         };
         if let Some(foreign) = foreign_issuer(&sequencer.issuer, &mark.issuer) {
-            return Verdict::Foreign(foreign);
+            return Err(foreign.into());
         }
         match self.required(sequencer.token, mark.token) {
-            None => Verdict::Admitted,
-            Some(required) => Verdict::Stale {
+            None => Ok(()),
+            Some(required) => Err(Refusal::Stale {
                 presented: sequencer.token,
                 required,
-            },
+            }),
         }
     }
 

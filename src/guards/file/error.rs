@@ -9,7 +9,7 @@ use fencepost_core::resource::ResourceName;
 
 use super::{super::frame::Damage, VALUE_BYTES_MAX};
 
-/// A failure of the file guard. Refusals are not errors.
+/// A failure of the file guard, as opposed to a [`Refusal`](crate::Refusal).
 ///
 /// Nothing was written, except that after [`FileError::Io`] the new value and its mark may be in place, but
 /// possibly not durable. Repeating the call with the same sequencer is safe.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use fencepost_core::guard::{Foreign, Guard, TokenProblem, Verdict};
+use fencepost_core::guard::{Foreign, Guard, GuardError, Refusal, TokenProblem};
 use fencepost_core::limits::TOKEN_VALUE_MAX;
 use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_core::sequencer::headers::{FENCING_ISSUER, FENCING_TOKEN, HeaderError};
@@ -95,16 +95,16 @@ impl RequestPolicy {
             Err((_, rejection)) => return Err(rejection),
         };
         match guard.admit(&sequencer).await {
-            Ok(Verdict::Admitted) => Ok(Decision::Admitted(sequencer)),
-            Ok(Verdict::Stale {
+            Ok(()) => Ok(Decision::Admitted(sequencer)),
+            Err(GuardError::Refused(Refusal::Stale {
                 presented,
                 required,
-            }) => Err(Rejection::Stale(StaleAnswer {
+            })) => Err(Rejection::Stale(StaleAnswer {
                 presented,
                 required,
             })),
-            Ok(Verdict::Foreign(foreign)) => Err(Rejection::Foreign(foreign)),
-            Err(error) => {
+            Err(GuardError::Refused(Refusal::Foreign(foreign))) => Err(Rejection::Foreign(foreign)),
+            Err(GuardError::Failed(error)) => {
                 tracing::error!(
                     resource = %sequencer.resource,
                     token = %sequencer.token,

@@ -38,6 +38,41 @@ pub(super) async fn table_info(
     })
 }
 
+/// Whether the table certainly lacks the trigger that keeps a mark from falling. MariaDB shows triggers to any writer,
+/// and MySQL only to an account with the privilege TRIGGER. A renamed table keeps the names of its triggers.
+pub(super) async fn lacks_triggers(
+    connection: &mut MySqlConnection,
+    table: &TableName,
+) -> Result<bool, SqlError> {
+    const PRIVILEGES: &str =
+        "SELECT CONCAT(privilege_type, ' ', REPLACE(grantee, '''', '')) FROM information_schema";
+    // `table_info` has resolved the schema.
+    let (schema, name) = (
+        table.schema.as_deref().unwrap_or_default(),
+        table.table.name(),
+    );
+    let mut sql = Statement::<MySql>::new(
+        "SELECT 'missing' FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM information_schema.triggers WHERE event_object_schema = ",
+    );
+    sql.bind_text(schema)
+        .push(" AND event_object_table = ")
+        .bind_text(name);
+    sql.push(&format!(
+        " AND LEFT(trigger_name, 10) = 'fencepost_' AND RIGHT(trigger_name, 7) = '_update') \
+         AND (LOCATE('MariaDB', VERSION()) OR CONCAT('TRIGGER ', CURRENT_USER()) IN (\
+         {PRIVILEGES}.user_privileges UNION ALL {PRIVILEGES}.schema_privileges WHERE table_schema = "
+    ));
+    sql.bind_text(schema);
+    sql.push(&format!(
+        " UNION ALL {PRIVILEGES}.table_privileges WHERE table_schema = "
+    ));
+    sql.bind_text(schema)
+        .push(" AND table_name = ")
+        .bind_text(name)
+        .push("))");
+    Ok(!MySql::query(connection, sql).await?.is_empty())
+}
+
 /// Queries a view of `information_schema` about the table, with all cells as text.
 async fn query_information_schema(
     connection: &mut MySqlConnection,

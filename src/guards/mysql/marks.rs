@@ -90,10 +90,10 @@ async fn raise_with_server_check(
     let token = sequencer.token.as_i64();
     let passes = comparison(&marks.rules);
     let allowed = format!("`issuer` = {issuer} AND `token`{passes}{token}");
+    let raise = raise_or_fail(&allowed, &token.to_string());
     let insert = format!(
         "{WITH_SNAPSHOT_ISOLATION}INSERT INTO {table} (`resource`, `issuer`, `token`, `admissions`) \
-             VALUES ({resource}, {issuer}, 0, 0) ON DUPLICATE KEY UPDATE {}",
-        raise_or_fail(&allowed, &token.to_string())
+             VALUES ({resource}, {issuer}, 0, 0) ON DUPLICATE KEY UPDATE {raise}"
     );
     match unless_refused(rows_affected(connection, insert).await)? {
         None => return Ok(false),
@@ -101,14 +101,12 @@ async fn raise_with_server_check(
         Some(_) => {}
     }
     // The row is new, and locked.
-    let update = format!(
-        "UPDATE {table} SET `token` = {token}, `admissions` = `admissions` + 1 \
-             WHERE `resource` = {resource} AND {allowed}"
-    );
-    Ok(rows_affected(connection, update).await? > 0)
+    let update = format!("UPDATE {table} SET {raise} WHERE `resource` = {resource}");
+    let count = unless_refused(rows_affected(connection, update).await)?;
+    Ok(count.is_some_and(|count| count > 0))
 }
 
-/// The assignments of an `ON DUPLICATE KEY UPDATE` that raise a mark, or else fail the statement by an overflow, in
+/// The assignments that raise a mark, or else fail the statement by an overflow, in
 /// every SQL mode. The row count cannot show a refusal: with system versioning, or a trigger that sets a timestamp, a
 /// row counts as changed even if the assignments leave it as it is.
 pub(super) fn raise_or_fail(allowed: &str, token: &str) -> String {
@@ -117,11 +115,11 @@ pub(super) fn raise_or_fail(allowed: &str, token: &str) -> String {
     format!("`admissions` = `admissions` + SIGN(~0 + IF({allowed}, 0, 1)), `token` = {token}")
 }
 
-/// The row count of a statement with [`raise_or_fail`], or `None` if it has refused a token and changed nothing.
-pub(super) fn unless_refused(count: Result<u64, SqlError>) -> Result<Option<u64>, SqlError> {
-    match count {
+/// The result of a statement with [`raise_or_fail`], or `None` if it has refused a token and changed nothing.
+pub(super) fn unless_refused<T>(result: Result<T, SqlError>) -> Result<Option<T>, SqlError> {
+    match result {
         Err(error) if error_number(&error) == Some(ER_DATA_OUT_OF_RANGE) => Ok(None),
-        count => count.map(Some),
+        result => result.map(Some),
     }
 }
 
@@ -157,16 +155,20 @@ async fn raise_in_steps(
     let issuer = hex_literal(sequencer.issuer.as_str());
     let token = sequencer.token.as_i64();
     let passes = comparison(&marks.rules);
+    let allowed = format!(
+        "`issuer` = {issuer} AND `token`{passes}{token} AND `admissions` = @fencepost_seen"
+    );
+    let raise = raise_or_fail(&allowed, &token.to_string());
     let steps = format!(
         "INSERT INTO {table} (`resource`, `issuer`, `token`, `admissions`) \
              VALUES ({resource}, {issuer}, 0, 0) ON DUPLICATE KEY UPDATE `resource` = `resource`; \
          SELECT MAX(`admissions`) INTO @fencepost_seen FROM {table} WHERE `resource` = {resource}; \
-         UPDATE {table} SET `token` = {token}, `admissions` = `admissions` + 1 \
-             WHERE `resource` = {resource} AND `issuer` = {issuer} \
-             AND `token`{passes}{token} AND `admissions` = @fencepost_seen; \
+         UPDATE {table} SET {raise} WHERE `resource` = {resource}; \
          SELECT ROW_COUNT()"
     );
-    let rows = lock_and_query(connection, marks, 1, steps).await?;
+    let Some(rows) = unless_refused(lock_and_query(connection, marks, 1, steps).await)? else {
+        return Ok(false);
+    };
     let raised = rows.last().ok_or(sqlx::Error::RowNotFound)?;
     Ok(raised.try_get::<i64, _>(0)? > 0)
 }

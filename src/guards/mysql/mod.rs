@@ -36,8 +36,11 @@ use crate::enforcement;
 
 use super::sql::{
     ColumnClass, Driver, Identifier, MarksTable, SqlDatabase, SqlError, Syntax, TableInfo,
-    TableName, Upsert, impl_statements,
+    TableName, TokenTriggers, Upsert, impl_statements,
 };
+
+/// The savepoint does not exist.
+const ER_SP_DOES_NOT_EXIST: u16 = 1305;
 
 impl SqlDatabase for MySql {}
 
@@ -107,6 +110,18 @@ impl Driver for MySql {
         catalogue::table_info(connection, table).await
     }
 
+    /// A condition on `information_schema` would make each write about ten times slower, and take the snapshot of the
+    /// caller's transaction.
+    async fn token_triggers(
+        connection: &mut MySqlConnection,
+        table: &TableName,
+    ) -> Result<TokenTriggers, SqlError> {
+        Ok(TokenTriggers {
+            are_missing: catalogue::lacks_triggers(connection, table).await?,
+            ..TokenTriggers::default()
+        })
+    }
+
     fn create_marks_sql(table: &TableName) -> String {
         marks::create_sql(table)
     }
@@ -121,6 +136,21 @@ impl Driver for MySql {
         sequencer: &Sequencer,
     ) -> Result<bool, SqlError> {
         marks::raise(connection, marks, sequencer).await
+    }
+
+    /// After a deadlock or an old snapshot, the server has rolled back the whole transaction. If the caller's is
+    /// nested, its owner does not know that, and its next writes would commit one by one. A read-only transaction
+    /// makes them fail. So does the owner's next command, such as its commit: sqlx passes it the error of the
+    /// rollback to the lost savepoint.
+    async fn before_rollback(connection: &mut MySqlConnection) {
+        // A savepoint lasts only inside a transaction.
+        let probe = "SAVEPOINT fencepost_probe; RELEASE SAVEPOINT fencepost_probe";
+        let probed = Self::execute_script(connection, probe.to_owned()).await;
+        if probed.is_err_and(|error| error_number(&error) == Some(ER_SP_DOES_NOT_EXIST)) {
+            // If this fails, the connection is lost, and nothing can commit.
+            let _ =
+                Self::execute_script(connection, "START TRANSACTION READ ONLY".to_owned()).await;
+        }
     }
 
     async fn raise_together<'s>(

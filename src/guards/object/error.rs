@@ -7,7 +7,7 @@ use super::{
     VALUE_BYTES_MAX,
 };
 
-/// A failure of guarded objects. Refusals are not errors.
+/// A failure of guarded objects, as opposed to a [`Refusal`](crate::Refusal).
 ///
 /// After [`ObjectError::Store`] from a write, the value may have been stored, complete and with its mark.
 /// Repeating the call with the same sequencer is always safe.

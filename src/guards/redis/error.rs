@@ -4,7 +4,7 @@ use fencepost_core::resource::ResourceName;
 
 use super::VALUE_BYTES_MAX;
 
-/// A failure of the Redis guard. Refusals are not errors.
+/// A failure of the Redis guard, as opposed to a [`Refusal`](crate::Refusal).
 ///
 /// After [`RedisError::Redis`] the script may have run, or may still run; after any other error, nothing
 /// changed. Repeating the call with the same sequencer is always safe.

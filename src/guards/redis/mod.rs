@@ -17,7 +17,7 @@
 //!
 //! let nightly = "nightly".parse()?;
 //! let sequencer = "prod:nightly:131".parse()?;
-//! jobs.apply(&nightly, b"begun", &sequencer).await?.into_result()?;
+//! jobs.apply(&nightly, b"begun", &sequencer).await?;
 //! # Ok(()) }
 //! ```
 //!

@@ -13,7 +13,7 @@ use crate::enforcement;
 use super::{
     SqlError,
     names::{Identifier, TableName},
-    statement::{Cells, Statement, Syntax, comparison, quoted},
+    statement::{Cells, Statement, Syntax, comparison},
     table_info::{ColumnClass, TableInfo},
 };
 
@@ -47,6 +47,16 @@ pub(crate) struct TriggerCheck<DB: Syntax> {
     pub(crate) push_condition: fn(&mut Statement<DB>, &TableName),
     /// The command's `--dialect` for this database.
     pub(crate) dialect: &'static str,
+}
+
+/// The triggers of a token column when its table was opened.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct TokenTriggers {
+    /// They are certainly missing. Only for a database without [`Driver::TRIGGER_CHECK`].
+    pub(crate) are_missing: bool,
+    /// They keep the marks of deleted rows, and so refuse an insert with an error. Only for a database with
+    /// [`Driver::ERRORS_FAIL_TRANSACTION`].
+    pub(crate) refuse_inserts: bool,
 }
 
 /// The definition of a table of marks.
@@ -87,8 +97,20 @@ pub(crate) trait Driver: Syntax {
         true
     }
 
-    /// How to look for the triggers of a token column, unless the database hides triggers.
+    /// How to look for the triggers of a token column, as a condition of each write. `None` if that is too slow.
     const TRIGGER_CHECK: Option<TriggerCheck<Self>> = None;
+
+    /// Whether any error fails the whole transaction, whose COMMIT then rolls back and reports success.
+    const ERRORS_FAIL_TRANSACTION: bool = false;
+
+    /// Finds out what the guard must know about the triggers of a token column when it opens the table.
+    fn token_triggers(
+        connection: &mut Self::Connection,
+        table: &TableName,
+    ) -> impl Future<Output = Result<TokenTriggers, SqlError>> + Send {
+        let _ = (connection, table);
+        std::future::ready(Ok(TokenTriggers::default()))
+    }
 
     /// Runs a statement and returns the number of affected rows.
     fn execute(
@@ -130,19 +152,27 @@ pub(crate) trait Driver: Syntax {
         std::future::ready(Ok(false))
     }
 
-    /// Raises a mark to the sequencer's token and locks it until the end of the transaction; false if the
-    /// mark refuses the token.
+    /// Raises a mark to the sequencer's token and locks it until the end of the transaction.
+    ///
+    /// The statement fails if the mark refuses the token. This returns false if the transaction can then still read
+    /// the mark, and otherwise the error, which [reports it](super::refusing_mark). False can also mean that a trigger
+    /// has skipped the row.
     fn raise(
         connection: &mut Self::Connection,
         marks: &MarksTable,
         sequencer: &Sequencer,
-    ) -> impl Future<Output = Result<bool, SqlError>> + Send {
-        raise_on_conflict::<Self>(connection, marks, sequencer)
+    ) -> impl Future<Output = Result<bool, SqlError>> + Send;
+
+    /// Prepares the rollback of the caller's transaction after an error, with which the server may have ended an
+    /// enclosing transaction.
+    fn before_rollback(connection: &mut Self::Connection) -> impl Future<Output = ()> + Send {
+        let _ = connection;
+        std::future::ready(())
     }
 
     /// Raises the marks of different resources in this order, with few round trips. Returns the sequencers whose marks
     /// it has not raised: the caller presents those one by one, which also names a refusal. By default these are all,
-    /// for a database without round trips.
+    /// for a database without round trips. As with [`Driver::raise`], an error may report a mark instead.
     fn raise_together<'s>(
         connection: &mut Self::Connection,
         marks: &MarksTable,
@@ -158,14 +188,15 @@ pub(crate) trait Driver: Syntax {
     }
 }
 
-/// Raises a mark by a conditional `INSERT ... ON CONFLICT`: one statement that checks, raises and locks. It
-/// locks the row even if it refuses the token.
-async fn raise_on_conflict<DB: Driver>(
+/// Raises a mark by a conditional `INSERT ... ON CONFLICT`: one statement that checks, raises and locks. If the mark
+/// refuses the token, the statement evaluates `failure`, an expression that fails, with the stored row as `mark`.
+pub(crate) async fn raise_on_conflict<DB: Driver>(
     connection: &mut DB::Connection,
     marks: &MarksTable,
     sequencer: &Sequencer,
+    failure: &str,
 ) -> Result<bool, SqlError> {
-    let sql = upsert_marks::<DB>(marks, |sql| {
+    let sql = upsert_marks::<DB>(marks, failure, |sql| {
         sql.push("VALUES (");
         sql.bind_text(sequencer.resource.as_str()).push(", ");
         sql.bind_text(sequencer.issuer.as_str()).push(", ");
@@ -177,19 +208,19 @@ async fn raise_on_conflict<DB: Driver>(
 /// That statement, for the rows of resource, issuer and token that `rows` appends.
 pub(crate) fn upsert_marks<DB: Driver>(
     marks: &MarksTable,
+    failure: &str,
     rows: impl FnOnce(&mut Statement<DB>),
 ) -> Statement<DB> {
     let table = &marks.table;
-    let own = quoted::<DB>(table.table.name());
     let passes = comparison(&marks.rules);
     let mut sql = Statement::<DB>::new("INSERT INTO ");
     sql.push(&table.quoted::<DB>());
-    sql.push(" (\"resource\", \"issuer\", \"token\") ");
+    sql.push(" AS mark (\"resource\", \"issuer\", \"token\") ");
     rows(&mut sql);
     sql.push(&format!(
-        " ON CONFLICT (\"resource\") DO UPDATE SET \"token\" = excluded.\"token\" \
-         WHERE {own}.\"issuer\" = excluded.\"issuer\" \
-         AND {own}.\"token\"{passes}excluded.\"token\""
+        " ON CONFLICT (\"resource\") DO UPDATE SET \"token\" = CASE \
+         WHEN mark.\"issuer\" = excluded.\"issuer\" AND mark.\"token\"{passes}excluded.\"token\" \
+         THEN excluded.\"token\" ELSE {failure} END"
     ));
     sql
 }

@@ -4,16 +4,37 @@ use fencepost_core::{guard::Refusal, limits::TOKEN_VALUE_MAX};
 
 use crate::enforcement::TriggerRefusal;
 
-/// A failure of an SQL guard, or the refusal of a transaction.
+use super::GroupRefusal;
+
+/// A refusal or a failure of an SQL guard. [`SqlError::refusal`] tells them apart.
 ///
 /// Nothing of the call was written, except after a [`SqlError::Database`] from a commit whose response was
 /// lost. Repeating a call with the same sequencer is always safe: it is admitted again, or has become stale.
 /// In your own transaction, roll back.
 #[derive(Debug, thiserror::Error)]
 pub enum SqlError {
-    /// [`GuardTable::fenced`](super::GuardTable::fenced) has refused the token, and rolled the transaction back.
+    /// The token is stale or foreign. If the call has taken your transaction, it has rolled it back.
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// [`GuardTable::fenced_all`](super::GuardTable::fenced_all) has refused a token of the group, and rolled the
+    /// transaction back.
+    #[error(transparent)]
+    GroupRefused(#[from] GroupRefusal),
+    /// The token is valid, but the row has changed since it was read, under the same lease or an earlier one. Read
+    /// the row again, and decide again. Only for a write with [`expect_version`](super::RowWrite::expect_version).
+    #[error("the row has version {found}, but the write expected {expected}; read it again")]
+    VersionConflict {
+        /// The version that the write expected.
+        expected: i64,
+        /// The version that the row has.
+        found: i64,
+    },
+    /// No row has the key of an update.
+    #[error("table \"{table}\" has no row with this key")]
+    NoSuchRow {
+        /// The table.
+        table: String,
+    },
     /// An invalid name of a table or column.
     #[error("\"{name}\" cannot be the name of a {what}: {reason}")]
     Identifier {
@@ -77,6 +98,18 @@ pub enum SqlError {
 }
 
 impl SqlError {
+    /// Returns why the guard has refused a token, also one of a group, or `None` for any other error. After a refusal,
+    /// stop: a retry does not help.
+    #[must_use]
+    pub fn refusal(&self) -> Option<&Refusal> {
+        match self {
+            Self::Refused(refusal) | Self::GroupRefused(GroupRefusal { refusal, .. }) => {
+                Some(refusal)
+            }
+            _ => None,
+        }
+    }
+
     /// True if the whole transaction may succeed when it runs again: the database was busy, no connection was
     /// free in time, or another transaction conflicted (a serialization failure, a deadlock, a lock timeout,
     /// an old snapshot). Roll back first, and repeat the reads, too.

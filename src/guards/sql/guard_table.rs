@@ -3,8 +3,8 @@
 use std::{fmt, marker::PhantomData, sync::Arc};
 
 use fencepost_core::{
-    guard::{Mark, Rules, Verdict},
-    resource::{IssuerName, ResourceName},
+    guard::{Mark, Refusal, Rules},
+    resource::ResourceName,
     sequencer::Sequencer,
 };
 use sqlx::Transaction;
@@ -16,6 +16,7 @@ use super::{
     dialect::MarksTable,
     names::{Identifier, TableName},
     parse,
+    refusing_mark::RefusingMark,
     statement::{Statement, quoted},
 };
 
@@ -94,7 +95,8 @@ impl<DB: SqlDatabase> GuardTable<DB> {
     /// then stays locked until the transaction ends, and commits with your writes or not at all.
     ///
     /// After a refusal or another error, it rolls the transaction back. If you only borrow a transaction, pass a
-    /// nested one, write through that, and commit it.
+    /// nested one, write through that, and commit it. A refusal then undoes only the nested one, and the outer one
+    /// is not fenced.
     ///
     /// Call it before the transaction's first read: a newer holder may have changed what was read earlier. At
     /// MySQL's REPEATABLE READ even later reads would use that old snapshot, so the call fails there
@@ -129,27 +131,23 @@ impl<DB: SqlDatabase> GuardTable<DB> {
         mut transaction: Transaction<'c, DB>,
         sequencer: &Sequencer,
     ) -> Result<Transaction<'c, DB>, SqlError> {
-        let verdict = self.raise(&mut transaction, sequencer).await;
-        let Err(error) = verdict.and_then(|verdict| Ok(verdict.into_result()?)) else {
-            return Ok(transaction);
-        };
-        // This fails if the server has already ended the transaction. The first error says why.
-        let _ = transaction.rollback().await;
-        Err(error)
+        match self.raise(&mut transaction, sequencer).await {
+            Ok(()) => Ok(transaction),
+            Err(error) => Err(roll_back(transaction, error).await),
+        }
     }
 
-    /// Locks the mark, and raises it or refuses. A refusal locks it too, so the caller must then roll back.
-    pub(crate) async fn raise(
+    /// Locks the mark, and raises it or refuses. After any error, the caller must roll back.
+    pub(super) async fn raise(
         &self,
         transaction: &mut Transaction<'_, DB>,
         sequencer: &Sequencer,
-    ) -> Result<Verdict, SqlError> {
-        let MarksTable { table, rules, .. } = &*self.marks;
-        if let Some(foreign) = rules.foreign(sequencer) {
-            return Ok(Verdict::Foreign(foreign));
+    ) -> Result<(), SqlError> {
+        if let Some(foreign) = self.rules().foreign(sequencer) {
+            return Err(Refusal::Foreign(foreign).into());
         }
         match DB::raise(transaction, &self.marks, sequencer).await {
-            Ok(true) => return Ok(Verdict::Admitted),
+            Ok(true) => return Ok(()),
             Ok(false) => {}
             // Triggers on the table may refuse before this statement does.
             Err(error)
@@ -157,15 +155,31 @@ impl<DB: SqlDatabase> GuardTable<DB> {
                     error.trigger_refusal(),
                     Some(TriggerRefusal::Stale { .. } | TriggerRefusal::IssuerChange)
                 ) => {}
-            Err(error) => return Err(error),
+            Err(error) => {
+                let reported = RefusingMark::of(&error).ok_or(error)?;
+                return Err(self.reported_refusal(sequencer, reported));
+            }
         }
         let mark = self
             .read(transaction, &sequencer.resource, DB::READ_NEWEST)
             .await?;
-        match rules.judge(sequencer, mark.as_ref()) {
+        Err(self.refusal(sequencer, mark.as_ref()))
+    }
+
+    /// The error for a token whose statement has failed with this mark.
+    pub(super) fn reported_refusal(&self, sequencer: &Sequencer, mark: RefusingMark) -> SqlError {
+        match parse::mark_with_issuer(self.table(), Some(mark.issuer), Some(mark.token)) {
+            Ok(mark) => self.refusal(sequencer, mark.as_ref()),
+            Err(invalid) => invalid,
+        }
+    }
+
+    /// The error for a token that has not raised this mark.
+    fn refusal(&self, sequencer: &Sequencer, mark: Option<&Mark>) -> SqlError {
+        match self.rules().judge(sequencer, mark) {
+            Err(refusal) => refusal.into(),
             // The statement and the rules implement the same condition. If they ever differ, admit nothing.
-            Verdict::Admitted => Err(DB::raise_error(table)),
-            refused => Ok(refused),
+            Ok(()) => DB::raise_error(self.table()),
         }
     }
 
@@ -219,18 +233,19 @@ impl<DB: SqlDatabase> GuardTable<DB> {
         };
         let mut cells = cells.into_iter();
         let (issuer, token) = (cells.next().flatten(), cells.next().flatten());
-        let Some(token) = parse::mark(table, token)? else {
-            return Ok(None);
-        };
-        let name = issuer.as_deref().map(IssuerName::new);
-        let Some(Ok(issuer)) = name else {
-            return Err(SqlError::Mark {
-                table: table.display_name(),
-                found: parse::excerpt(issuer),
-            });
-        };
-        Ok(Some(Mark { issuer, token }))
+        parse::mark_with_issuer(table, issuer, token)
     }
+}
+
+/// Rolls back a transaction that the caller has handed over, and returns `error`, which is the reason.
+pub(crate) async fn roll_back<DB: SqlDatabase, E>(
+    mut transaction: Transaction<'_, DB>,
+    error: E,
+) -> E {
+    DB::before_rollback(&mut transaction).await;
+    // This fails if the server has already ended the transaction. The first error says why.
+    let _ = transaction.rollback().await;
+    error
 }
 
 // Not derived, since a derive would require the same of `DB`.

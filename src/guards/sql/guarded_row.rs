@@ -2,13 +2,16 @@
 
 use std::fmt;
 
-use fencepost_core::{guard::Foreign, token::TokenValue};
-use sqlx::{Encode, Type, TypeInfo as _, encode::IsNull};
+use fencepost_core::{
+    guard::{Foreign, Refusal},
+    token::TokenValue,
+};
+use sqlx::{Connection as _, Encode, Type, TypeInfo as _, encode::IsNull};
 
 use crate::enforcement::TriggerRefusal;
 
 use super::{
-    SqlDatabase, SqlError, WriteOutcome,
+    SqlDatabase, SqlError,
     dialect::{TriggerCheck, Upsert},
     guarded_table::TableDefinition,
     names::Identifier,
@@ -20,13 +23,23 @@ use super::{
 /// many in sequence mean that something else prevents the write.
 const ATTEMPTS_MAX: usize = 8;
 
+/// Keeps a trigger's refusal from failing the caller's transaction.
+const SAVEPOINT: &str = "fencepost_row";
+
 /// Binds a value, once for each place where the statement needs it.
 pub(super) type Value<'v, DB> = Box<dyn Fn(&mut Statement<DB>) + Send + Sync + 'v>;
 
 /// Builds a write: name every key value, in the order of the key columns, then the columns to set, then call
 /// [`update`](RowWrite::update) or [`upsert`](RowWrite::upsert).
 ///
-/// Both work on a plain connection, and inside your transaction, where nothing is kept until you commit.
+/// Both work on a plain connection, and inside your transaction, where nothing is kept until you commit. `Ok`
+/// means that the row was written, so there is no outcome to inspect:
+///
+/// ```compile_fail,E0432
+/// use fencepost_guards::sql::WriteOutcome;
+/// ```
+///
+/// A refusal undoes none of your transaction's other writes. Roll back unless they are valid without this one.
 pub struct RowWrite<'t, DB: SqlDatabase> {
     pub(super) table: &'t TableDefinition,
     pub(super) presented: TokenValue,
@@ -39,10 +52,9 @@ pub struct RowWrite<'t, DB: SqlDatabase> {
     error: Option<SqlError>,
 }
 
-/// The state of a row after a statement affected none.
+/// The state of a row after a statement affected none, if the row has not refused it.
 enum RowState {
     Missing,
-    Refused(WriteOutcome),
     /// The mark allows the write. With `equal`, it is already the presented token.
     Writable {
         equal: bool,
@@ -141,10 +153,13 @@ impl<'t, DB: SqlDatabase> RowWrite<'t, DB> {
     ///
     /// # Errors
     ///
+    /// [`SqlError::Refused`] for a stale or foreign token. It takes precedence over [`SqlError::VersionConflict`],
+    /// since a holder that has lost its lease need not read again. [`SqlError::NoSuchRow`] if the row is missing.
+    ///
     /// [`SqlError::Write`] or [`SqlError::Identifier`] for an invalid write, [`SqlError::Mark`] for a row
     /// with an invalid mark, [`SqlError::Unfit`] if the table lacks its triggers, [`SqlError::Database`].
-    pub async fn update(self, connection: &mut DB::Connection) -> Result<WriteOutcome, SqlError> {
-        self.run(connection, false).await
+    pub async fn update(self, connection: &mut DB::Connection) -> Result<(), SqlError> {
+        self.write(connection, false).await
     }
 
     /// Writes the row if its mark allows it, or inserts it if it does not exist.
@@ -152,12 +167,12 @@ impl<'t, DB: SqlDatabase> RowWrite<'t, DB> {
     /// # Errors
     ///
     /// As [`RowWrite::update`].
-    pub async fn upsert(self, connection: &mut DB::Connection) -> Result<WriteOutcome, SqlError> {
+    pub async fn upsert(self, connection: &mut DB::Connection) -> Result<(), SqlError> {
         if self.version.is_some() {
             let reason = "an expected version is for `update`: a missing row has none";
-            return self.with_error(reason).run(connection, true).await;
+            return self.with_error(reason).write(connection, true).await;
         }
-        self.run(connection, true).await
+        self.write(connection, true).await
     }
 
     /// Explains the result of your own conditional statement on this row, from the number of rows that it
@@ -174,34 +189,50 @@ impl<'t, DB: SqlDatabase> RowWrite<'t, DB> {
         mut self,
         rows_changed: u64,
         connection: &mut DB::Connection,
-    ) -> Result<WriteOutcome, SqlError> {
-        if let Some(outcome) = self.outcome_without_sending(false)? {
-            return Ok(outcome);
-        }
+    ) -> Result<(), SqlError> {
+        self.check_before_sending(false)?;
         if rows_changed > 0 {
-            return Ok(WriteOutcome::Written);
+            return Ok(());
         }
         match self.read_row_state(connection).await? {
-            RowState::Missing => Ok(WriteOutcome::NoSuchRow),
-            RowState::Refused(outcome) => Ok(outcome),
-            RowState::Writable { equal: true } if DB::MAY_COUNT_CHANGED_ROWS => {
-                Ok(WriteOutcome::Written)
-            }
+            RowState::Missing => Err(self.no_such_row()),
+            RowState::Writable { equal: true } if DB::MAY_COUNT_CHANGED_ROWS => Ok(()),
             RowState::Writable { .. } => Err(self.not_written_error()),
         }
+    }
+
+    /// Writes the row. Reports a trigger's error as a refusal only if the caller's transaction has survived it:
+    /// a program may catch a refusal, and commit its other writes.
+    async fn write(
+        mut self,
+        connection: &mut DB::Connection,
+        or_insert: bool,
+    ) -> Result<(), SqlError> {
+        self.check_before_sending(true)?;
+        self.table.check_opened_with_triggers()?;
+        if !(DB::ERRORS_FAIL_TRANSACTION && connection.is_in_transaction()) {
+            let written = self.run(connection, or_insert).await;
+            return written.map_err(|error| self.stale_or(error));
+        }
+        // The statement's own condition refuses all other stale tokens, without an error.
+        if !(or_insert && self.table.triggers.refuse_inserts) {
+            return self.run(connection, or_insert).await;
+        }
+        // Not a nested `Transaction`: if its `begin` is cancelled, sqlx 0.9.1 rolls back the outer one, too.
+        DB::execute_script(connection, format!("SAVEPOINT {SAVEPOINT}")).await?;
+        let written = self.run(connection, or_insert).await;
+        let end = match written {
+            Ok(()) => format!("RELEASE {SAVEPOINT}"),
+            Err(_) => format!("ROLLBACK TO {SAVEPOINT}; RELEASE {SAVEPOINT}"),
+        };
+        DB::execute_script(connection, end).await?;
+        written.map_err(|error| self.stale_or(error))
     }
 
     /// Runs the statement and reads the row if none was affected. Without a transaction the row may change
     /// in between, so that the write could now pass; then it is retried. Marks only increase, so a refusal that
     /// is found afterwards also applies to the write.
-    async fn run(
-        mut self,
-        connection: &mut DB::Connection,
-        or_insert: bool,
-    ) -> Result<WriteOutcome, SqlError> {
-        if let Some(outcome) = self.outcome_without_sending(true)? {
-            return Ok(outcome);
-        }
+    async fn run(&self, connection: &mut DB::Connection, or_insert: bool) -> Result<(), SqlError> {
         let on_conflict = or_insert && DB::UPSERT == Upsert::OnConflict;
         let mut conflict = None;
         for attempt in 0..ATTEMPTS_MAX {
@@ -209,15 +240,12 @@ impl<'t, DB: SqlDatabase> RowWrite<'t, DB> {
                 true => self.upsert_statement(),
                 false => self.update_statement(),
             };
-            match DB::execute(connection, statement).await {
-                Ok(0) => {}
-                Ok(_) => return Ok(WriteOutcome::Written),
-                Err(error) => return self.stale_or(error),
+            if DB::execute(connection, statement).await? > 0 {
+                return Ok(());
             }
             self.check_triggers(connection).await?;
             match self.read_row_state(connection).await? {
-                RowState::Refused(outcome) => return Ok(outcome),
-                RowState::Missing if !or_insert => return Ok(WriteOutcome::NoSuchRow),
+                RowState::Missing if !or_insert => return Err(self.no_such_row()),
                 RowState::Missing if !on_conflict => {
                     // The INSERT failed twice while our row did not exist: another row has the same unique
                     // key.
@@ -225,13 +253,13 @@ impl<'t, DB: SqlDatabase> RowWrite<'t, DB> {
                         return Err(error);
                     }
                     match DB::execute(connection, self.insert_statement()).await {
-                        Ok(_) => return Ok(WriteOutcome::Written),
+                        Ok(_) => return Ok(()),
                         Err(error) if error.is_unique_violation() => conflict = Some(error),
-                        Err(error) => return self.stale_or(error),
+                        Err(error) => return Err(error),
                     }
                 }
                 RowState::Writable { equal: true } if DB::MAY_COUNT_CHANGED_ROWS && attempt > 0 => {
-                    return Ok(WriteOutcome::Written);
+                    return Ok(());
                 }
                 RowState::Missing | RowState::Writable { .. } => {}
             }
@@ -239,17 +267,15 @@ impl<'t, DB: SqlDatabase> RowWrite<'t, DB> {
         Err(self.not_written_error())
     }
 
-    /// The outcome of a statement that a trigger refused as stale. SQLite's triggers see an upsert as an
+    /// The refusal of a statement that a trigger refused as stale. SQLite's triggers see an upsert as an
     /// INSERT, and those that keep the marks of deleted rows refuse a write even if the row does not exist.
-    fn stale_or(&self, error: SqlError) -> Result<WriteOutcome, SqlError> {
-        let Some(TriggerRefusal::Stale { required, .. }) = error.trigger_refusal() else {
-            return Err(error);
-        };
-        let required = TokenValue::new(required).map_err(|_| error)?;
-        Ok(WriteOutcome::Stale {
-            presented: self.presented,
-            required,
-        })
+    fn stale_or(&self, error: SqlError) -> SqlError {
+        match error.trigger_refusal() {
+            Some(TriggerRefusal::Stale { required, .. }) => {
+                TokenValue::new(required).map_or(error, |required| self.stale(required))
+            }
+            _ => error,
+        }
     }
 
     /// Fails if the table lacks the triggers that the statement has required.
@@ -260,12 +286,12 @@ impl<'t, DB: SqlDatabase> RowWrite<'t, DB> {
         let mut sql = Statement::new("SELECT 'found'");
         self.require_triggers(&mut sql, " WHERE ");
         match DB::query(connection, sql).await?.is_empty() {
-            true => Err(self.table.lacks_triggers(dialect)),
+            true => Err(self.table.lacks_triggers(dialect, "")),
             false => Ok(()),
         }
     }
 
-    /// Finds out why a guarded statement affected no row.
+    /// Finds out why a guarded statement affected no row, and fails if the row has refused it.
     async fn read_row_state(&self, connection: &mut DB::Connection) -> Result<RowState, SqlError> {
         let rows = DB::query(connection, self.select_statement()).await?;
         let Some(cells) = rows.into_iter().next() else {
@@ -275,25 +301,21 @@ impl<'t, DB: SqlDatabase> RowWrite<'t, DB> {
         let mark = parse::mark(&self.table.table, cells.next().flatten())?;
         let required = mark.and_then(|mark| self.table.rules.required(self.presented, mark));
         if let Some(required) = required {
-            return Ok(RowState::Refused(WriteOutcome::Stale {
-                presented: self.presented,
-                required,
-            }));
+            return Err(self.stale(required));
         }
         if let Some((column, expected)) = &self.version {
             let found = parse::version(&self.table.table, column, cells.next().flatten())?;
             if found != *expected {
                 let expected = *expected;
-                let conflict = WriteOutcome::VersionConflict { expected, found };
-                return Ok(RowState::Refused(conflict));
+                return Err(SqlError::VersionConflict { expected, found });
             }
         }
         let equal = mark == Some(self.presented) && self.version.is_none();
         Ok(RowState::Writable { equal })
     }
 
-    /// The outcome that is known before any statement: an error while building, or a foreign sequencer.
-    fn outcome_without_sending(&mut self, sets: bool) -> Result<Option<WriteOutcome>, SqlError> {
+    /// Fails with what is known before any statement: an error while building, or a foreign sequencer.
+    fn check_before_sending(&mut self, sets: bool) -> Result<(), SqlError> {
         if let Some(error) = self.error.take() {
             return Err(error);
         }
@@ -303,7 +325,10 @@ impl<'t, DB: SqlDatabase> RowWrite<'t, DB> {
         if sets && self.columns.is_empty() {
             return Err(self.write_error("it sets no column"));
         }
-        Ok(self.foreign.take().map(WriteOutcome::Foreign))
+        match self.foreign.take() {
+            Some(foreign) => Err(Refusal::Foreign(foreign).into()),
+            None => Ok(()),
+        }
     }
 
     /// Checks that a column may be set: it is not a key column, not the mark, and not set already.
@@ -332,6 +357,19 @@ impl<'t, DB: SqlDatabase> RowWrite<'t, DB> {
         SqlError::Write {
             table: self.table.table.display_name(),
             reason: reason.to_owned(),
+        }
+    }
+
+    fn stale(&self, required: TokenValue) -> SqlError {
+        SqlError::Refused(Refusal::Stale {
+            presented: self.presented,
+            required,
+        })
+    }
+
+    fn no_such_row(&self) -> SqlError {
+        SqlError::NoSuchRow {
+            table: self.table.table.display_name(),
         }
     }
 

@@ -10,7 +10,7 @@ use fencepost_core::{
 
 use super::{
     RowWrite, SqlDatabase, SqlError,
-    dialect::TriggerCheck,
+    dialect::{TokenTriggers, TriggerCheck},
     names::{Identifier, TableName},
     table_info::ColumnClass,
 };
@@ -22,8 +22,9 @@ use super::{
 /// distinguish 2^53 from 2^53 + 1), is too narrow or may be NULL; a key that is not unique, or whose
 /// collation treats different names as equal; a table that a crash empties, or that has no transactions.
 ///
-/// In PostgreSQL and SQLite, each write also requires the triggers of `fencepost guard sql --table`, unless you
-/// declare an [`unmapped_column`](GuardedTable::unmapped_column). MySQL hides triggers, so only you can check them.
+/// Each write also requires the triggers of `fencepost guard sql --table`, unless you declare an
+/// [`unmapped_column`](GuardedTable::unmapped_column). In MySQL and MariaDB, only [`open`](GuardedTable::open) looks
+/// for them. MySQL hides them from an account without the privilege TRIGGER, so there only you can check them.
 ///
 /// `DB` is the database: `GuardedTable::<sqlx::Postgres>::open(...)`.
 pub struct GuardedTable<DB> {
@@ -40,6 +41,7 @@ pub(super) struct TableDefinition {
     pub(super) classes: Vec<ColumnClass>,
     pub(super) token: Identifier,
     pub(super) rules: Rules,
+    pub(super) triggers: TokenTriggers,
     /// No ORM maps the token column, so the table needs no triggers.
     is_unmapped: bool,
 }
@@ -50,8 +52,16 @@ impl TableDefinition {
         DB::TRIGGER_CHECK.filter(|_| !self.is_unmapped)
     }
 
-    /// The error for a table that fails this check.
-    pub(super) fn lacks_triggers(&self, dialect: &str) -> SqlError {
+    /// Fails if the table needs triggers, and lacked them when it was opened.
+    pub(super) fn check_opened_with_triggers(&self) -> Result<(), SqlError> {
+        match self.triggers.are_missing && !self.is_unmapped {
+            true => Err(self.lacks_triggers("mysql", " and open the table again")),
+            false => Ok(()),
+        }
+    }
+
+    /// The error for a table without triggers. `afterwards` is what to do once they are there.
+    pub(super) fn lacks_triggers(&self, dialect: &str, afterwards: &str) -> SqlError {
         let table = self.table.display_name();
         let mut command = format!("fencepost guard sql --dialect {dialect} --table {table}");
         let key: Vec<_> = self.key.iter().map(Identifier::name).collect();
@@ -64,7 +74,7 @@ impl TableDefinition {
         self.table.unfit(format!(
             "it lacks the triggers that keep its marks from falling, so an ORM could write an old token back; \
              apply the script of `{command}` (add `--unnamed-token allow` if an ORM also saves these rows, and \
-             `--deletes keep-mark` if you delete any), or declare with `.unmapped_column()` that no ORM maps the column"
+             `--deletes keep-mark` if you delete any){afterwards}, or declare with `.unmapped_column()` that no ORM maps the column"
         ))
     }
 }
@@ -97,12 +107,14 @@ impl<DB: SqlDatabase> GuardedTable<DB> {
         let classes: Result<Vec<_>, SqlError> = key.iter().map(class).collect();
         let classes = classes?;
         table.schema = table_info.schema;
+        let triggers = DB::token_triggers(connection, &table).await?;
         let definition = TableDefinition {
             table,
             key,
             classes,
             token,
             rules,
+            triggers,
             is_unmapped: false,
         };
         Ok(Self {

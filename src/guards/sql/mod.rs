@@ -27,6 +27,8 @@
 //! protects many rows. [`GuardTable::fenced`] locks the mark in your transaction, and the writes that follow
 //! commit with it or not at all. [`GuardTable::fenced_all`] does the same for a group of locks.
 //!
+//! In both ways, a refusal is an error: see [`SqlError::refusal`].
+//!
 //! Both work with [`Sqlite`](sqlx::Sqlite), [`Postgres`](sqlx::Postgres) and [`MySql`](sqlx::MySql) (also
 //! MariaDB), each behind its feature.
 //!
@@ -50,8 +52,8 @@ mod guard_table;
 mod guarded_row;
 mod guarded_table;
 mod names;
-mod outcome;
 mod parse;
+mod refusing_mark;
 mod row_statements;
 mod sql_guard;
 mod statement;
@@ -63,7 +65,6 @@ pub use group::GroupRefusal;
 pub use guard_table::GuardTable;
 pub use guarded_row::RowWrite;
 pub use guarded_table::GuardedTable;
-pub use outcome::WriteOutcome;
 pub use sql_guard::SqlGuard;
 
 // For the dialects, and for other tables next to the data.
@@ -73,8 +74,13 @@ pub use sql_guard::SqlGuard;
 )]
 pub(crate) use {
     begin::begin,
-    dialect::{Driver, MarksTable, TriggerCheck, Upsert, impl_statements, upsert_marks},
+    dialect::{
+        Driver, MarksTable, TokenTriggers, TriggerCheck, Upsert, impl_statements,
+        raise_on_conflict, upsert_marks,
+    },
+    guard_table::roll_back,
     names::{Identifier, TableName},
+    refusing_mark::{REFUSES, is_refusal_of_mark},
     statement::{Cells, Statement, Syntax, comparison, execute, query, quoted},
     table_info::{Column, ColumnClass, TableInfo, by_index},
 };

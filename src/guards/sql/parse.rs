@@ -1,6 +1,6 @@
 //! Parses stored marks and versions.
 
-use fencepost_core::token::TokenValue;
+use fencepost_core::{guard::Mark, resource::IssuerName, token::TokenValue};
 
 use super::{
     SqlError,
@@ -25,6 +25,27 @@ pub(crate) fn mark(
         table: table.display_name(),
         found: excerpt(cell),
     })
+}
+
+/// Parses a row of a table of marks.
+pub(super) fn mark_with_issuer(
+    table: &TableName,
+    issuer: Option<String>,
+    token: Option<String>,
+) -> Result<Option<Mark>, SqlError> {
+    let Some(token) = mark(table, token)? else {
+        return Ok(None);
+    };
+    let Some(Ok(name)) = issuer.as_deref().map(IssuerName::new) else {
+        return Err(SqlError::Mark {
+            table: table.display_name(),
+            found: excerpt(issuer),
+        });
+    };
+    Ok(Some(Mark {
+        issuer: name,
+        token,
+    }))
 }
 
 /// Parses the version of a row.

@@ -1,7 +1,7 @@
 //! A table of marks with its own connections.
 
 use fencepost_core::{
-    guard::{Guard, Mark, Verdict},
+    guard::{Guard, GuardError, Mark},
     resource::ResourceName,
     sequencer::Sequencer,
 };
@@ -39,14 +39,18 @@ impl<DB: SqlDatabase> Clone for SqlGuard<DB> {
 impl<DB: SqlDatabase> Guard for SqlGuard<DB> {
     type Error = SqlError;
 
-    async fn admit(&self, sequencer: &Sequencer) -> Result<Verdict, SqlError> {
-        let mut transaction = begin(&self.pool).await?;
-        let verdict = self.table.raise(&mut transaction, sequencer).await?;
-        match verdict {
-            Verdict::Admitted => transaction.commit().await?,
-            _ => transaction.rollback().await?,
-        }
-        Ok(verdict)
+    async fn admit(&self, sequencer: &Sequencer) -> Result<(), GuardError<SqlError>> {
+        let admitted = async {
+            let transaction = self
+                .table
+                .fenced(begin(&self.pool).await?, sequencer)
+                .await?;
+            Ok(transaction.commit().await?)
+        };
+        admitted.await.map_err(|error| match error {
+            SqlError::Refused(refusal) => GuardError::Refused(refusal),
+            failure => GuardError::Failed(failure),
+        })
     }
 
     async fn high_water(&self, resource: &ResourceName) -> Result<Option<Mark>, SqlError> {

@@ -1,18 +1,28 @@
 //! Errors of recorded calls.
 
+use fencepost_core::guard::Refusal;
+
 use crate::sql::SqlError;
 
+use super::call::Call;
 use super::key::IdempotencyKey;
 
-/// A failure. Refusals of the guard are not errors.
+/// A refusal of the guard, or a failure.
 ///
 /// The record remains correct after any of these: a call in the state [`Pending`](super::CallState::Pending)
 /// was never sent.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
+    /// The guard has refused the grant as stale or foreign. Nothing was recorded or sent.
+    #[error(transparent)]
+    Refused(Refusal),
+    /// An earlier grant for this resource has left calls open, of which this is the oldest. Nothing was
+    /// recorded. Settle it first: whether the new call is still wanted may depend on the result.
+    #[error("the call \"{}\" of an earlier grant is still open: settle it first", .0.key)]
+    Unsettled(Box<Call>),
     /// The database failed, or its table is not suitable.
     #[error(transparent)]
-    Sql(#[from] SqlError),
+    Sql(SqlError),
     /// Another request is recorded for the same grant and operation. The service would do only one of the
     /// two, since both have one key.
     #[error(
@@ -80,6 +90,26 @@ pub enum CallError {
         /// The column.
         field: &'static str,
     },
+}
+
+impl CallError {
+    /// Returns why the guard has refused the grant, or `None` for any other error.
+    #[must_use]
+    pub fn refusal(&self) -> Option<&Refusal> {
+        match self {
+            Self::Refused(refusal) => Some(refusal),
+            _ => None,
+        }
+    }
+}
+
+impl From<SqlError> for CallError {
+    fn from(error: SqlError) -> Self {
+        match error {
+            SqlError::Refused(refusal) => Self::Refused(refusal),
+            failure => Self::Sql(failure),
+        }
+    }
 }
 
 impl From<sqlx::Error> for CallError {

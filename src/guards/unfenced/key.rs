@@ -17,15 +17,16 @@ pub const KEY_BYTES_MAX: usize = 1_024;
 /// The prefix of a shortened key. A readable one contains no equals sign.
 const SHORTENED: &str = "blake3=";
 
-/// A key under which a service does a call at most once: `resource:token`, or `resource:token:operation`.
+/// A key under which a service does a call at most once: `issuer@resource:token`, or
+/// `issuer@resource:token:operation`.
 ///
 /// Names are percent-encoded except for ASCII letters and digits and `- . _ ~` (and `/` in a resource). So a
-/// key is visible ASCII, has no colon except between its parts, and differs for any two calls. If it would be
+/// key is visible ASCII, has no `@` or `:` except between its parts, and differs for any two calls. If it would be
 /// longer than the service accepts, the key is `blake3=` and the 64 hexadecimal digits of the BLAKE3 hash of
 /// the readable one.
 ///
-/// The issuer is not part of the key. Two issuers must not share an account at the service: their tokens may
-/// coincide, and so would their keys.
+/// Calls that were recorded before version 0.3 keep their keys, which lack `issuer@`, and so never equal a new one.
+/// Take the key of a recorded call from its [`Call`](super::Call), instead of computing it again.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IdempotencyKey(Arc<str>);
 
@@ -85,13 +86,14 @@ impl Default for KeyFormat {
 }
 
 impl IdempotencyKey {
-    /// The key of a call. It is the same for the same grant and operation, and for no other.
+    /// The key of a new call. It is the same for the same grant and operation, and for no other.
     #[must_use]
     pub fn new(sequencer: &Sequencer, operation: &Operation, format: KeyFormat) -> Self {
         let (resource, token) = (sequencer.resource.line_encoded(), sequencer.token);
+        let issuer = sequencer.issuer.line_encoded();
         let readable = match operation {
-            Operation::Only => format!("{resource}:{token}"),
-            Operation::Named(name) => format!("{resource}:{token}:{}", name.encoded()),
+            Operation::Only => format!("{issuer}@{resource}:{token}"),
+            Operation::Named(name) => format!("{issuer}@{resource}:{token}:{}", name.encoded()),
         };
         let hash = || blake3::hash(readable.as_bytes());
         Self(match format.0 {
@@ -172,19 +174,19 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_resource_token_operation() {
+    fn a_key_is_issuer_resource_token_operation() {
         let format = KeyFormat::default();
         let capture = Operation::named("capture").unwrap();
         assert_eq!(
             key("accounts/1", 7, &Operation::Only, format),
-            "accounts/1:7"
+            "prod@accounts/1:7"
         );
         assert_eq!(
             key("accounts/1", 7, &capture, format),
-            "accounts/1:7:capture"
+            "prod@accounts/1:7:capture"
         );
         let odd = Operation::named("a:b %").unwrap();
-        assert_eq!(key("ä:1", 7, &odd, format), "%C3%A4%3A1:7:a%3Ab%20%25");
+        assert_eq!(key("ä:1", 7, &odd, format), "prod@%C3%A4%3A1:7:a%3Ab%20%25");
     }
 
     #[test]
@@ -211,6 +213,27 @@ mod tests {
     }
 
     #[test]
+    fn two_issuers_never_share_a_key() {
+        let long = "a".repeat(160);
+        let short = KeyFormat::up_to(KeyFormat::BYTES_MIN).unwrap();
+        for format in [KeyFormat::default(), short, KeyFormat::uuid()] {
+            let key = |grant: &str| {
+                let sequencer = format!("{grant}{long}:7").parse().unwrap();
+                IdempotencyKey::new(&sequencer, &Operation::Only, format)
+            };
+            assert_ne!(key("prod:"), key("staging:"));
+        }
+        let key = |grant: &str| {
+            IdempotencyKey::new(
+                &grant.parse().unwrap(),
+                &Operation::Only,
+                KeyFormat::default(),
+            )
+        };
+        assert_ne!(key("a%40b:c:7"), key("a:b%40c:7"));
+    }
+
+    #[test]
     fn a_key_beyond_the_services_limit_is_a_hash() {
         let long = "日".repeat(160);
         let hashed = key(&long, 7, &Operation::Only, KeyFormat::default());
@@ -220,8 +243,11 @@ mod tests {
         assert_ne!(hashed, other);
         // At the limit it is still readable.
         let format = KeyFormat::up_to(KeyFormat::BYTES_MIN).unwrap();
-        let name = "a".repeat(KeyFormat::BYTES_MIN - 2);
-        assert_eq!(key(&name, 7, &Operation::Only, format), format!("{name}:7"));
+        let name = "a".repeat(KeyFormat::BYTES_MIN - "prod@:7".len());
+        assert_eq!(
+            key(&name, 7, &Operation::Only, format),
+            format!("prod@{name}:7")
+        );
         assert!(key(&format!("{name}a"), 7, &Operation::Only, format).starts_with("blake3="));
         assert!(KeyFormat::up_to(KeyFormat::BYTES_MIN - 1).is_err());
     }
@@ -233,11 +259,11 @@ mod tests {
         let format = KeyFormat::default();
         assert_eq!(
             key(&long, 7, &Operation::Only, format),
-            "blake3=18db8534ff2242e6db9db6e5368425a4959bdf702f255062a9c635117920e410"
+            "blake3=41e96e601cf7cc7ead1155fa7b3e8799a582c56adea9892546d5a4260bc3bf56"
         );
         assert_eq!(
             key("accounts/1", 7, &Operation::Only, KeyFormat::uuid()),
-            "ff35270a-c85d-8b13-969a-dddcbbaeb5ec"
+            "86399595-efa7-8106-95f6-f56d3d8e3571"
         );
     }
 }

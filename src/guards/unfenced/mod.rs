@@ -6,8 +6,8 @@
 //!
 //! 1. **A local guard before the call**, in your own database, so that a holder that lost its lease starts
 //!    nothing new.
-//! 2. **An idempotency key**, [`IdempotencyKey`], `resource:token` or `resource:token:operation`, so that the
-//!    service does a repeated call once. [`Operation`] makes you choose one of the two.
+//! 2. **An idempotency key**, [`IdempotencyKey`], `issuer@resource:token` or `issuer@resource:token:operation`,
+//!    so that the service does a repeated call once. [`Operation`] makes you choose one of the two.
 //! 3. **A durable record** of the call before it is sent, [`Calls::record`], in the same transaction as the
 //!    guard and your own writes, so that a crash leaves a trace.
 //! 4. **Reconciliation** afterwards: [`Calls::open_calls`] lists open calls, oldest first, and
@@ -16,26 +16,22 @@
 //!
 //! ```no_run
 //! use std::time::{Duration, SystemTime};
-//! use fencepost_guards::unfenced::{Answer, CallOutcome, Calls, Operation, RecordOutcome, ServiceOptions};
+//! use fencepost_guards::unfenced::{Answer, CallProgress, Calls, Operation, ServiceOptions};
 //! # use fencepost_guards::{sequencer::Sequencer, sql::{SqlDatabase, GuardTable}};
 //! # async fn pay(key: &str, request: &str) -> Answer { Answer::Unknown }
 //! # async fn example<DB: SqlDatabase>(pool: sqlx::Pool<DB>, guard: GuardTable<DB>, grant: Sequencer, now: SystemTime) -> Result<(), Box<dyn std::error::Error>> {
 //! let service = ServiceOptions::with_key_retention(Duration::from_secs(23 * 60 * 60));
 //! let calls = Calls::create(&mut *pool.acquire().await?, "payments", guard, service).await?;
 //!
-//! let mut tx = pool.begin().await?;
 //! let invoice = Operation::named("invoice 12")?;
-//! let call = match calls.record(&mut tx, &grant, &invoice, "12.50 EUR", now).await? {
-//!     RecordOutcome::New(call) | RecordOutcome::Existing(call) => call,
-//!     RecordOutcome::Unsettled(older) => return Err(format!("settle {} first", older.key).into()),
-//!     RecordOutcome::Refused(refusal) => return Err(refusal.into()),
-//! };
+//! let (tx, recorded) = calls.record(pool.begin().await?, &grant, &invoice, "12.50 EUR", now).await?;
+//! let call = recorded.into_call();
 //! // ... what the program itself has to remember about it, in the same transaction ...
 //! tx.commit().await?;
 //!
 //! let call_service = async |out: fencepost_guards::unfenced::OutgoingCall| pay(out.key.as_str(), &out.request).await;
 //! match calls.send(&pool, &grant, &call.key, now, call_service).await? {
-//!     CallOutcome::Settled(call) => println!("{:?}", call.state),
+//!     CallProgress::Settled(call) => println!("{:?}", call.state),
 //!     open => println!("to be settled later: {open:?}"),
 //! }
 //! # Ok(())
@@ -76,6 +72,6 @@ pub use key::{IdempotencyKey, KEY_BYTES_MAX, KeyError, KeyFormat, KeyTooShort};
 pub use list::{Backlog, PAGE_MAX};
 pub use operation::{OPERATION_CHARS_MAX, Operation, OperationError, OperationName};
 pub use purge::PURGE_MAX;
-pub use send::{ANSWER_BYTES_MAX, CallOutcome};
+pub use send::{ANSWER_BYTES_MAX, CallProgress};
 pub use service::ServiceOptions;
 pub use table::{Calls, REQUEST_BYTES_MAX, RecordOutcome};

@@ -8,11 +8,10 @@
 use std::future::Future;
 use std::time::SystemTime;
 
-use fencepost_core::guard::Refusal;
 use fencepost_core::sequencer::Sequencer;
 use sqlx::{Pool, Transaction};
 
-use crate::sql::{SqlDatabase, Statement, begin};
+use crate::sql::{SqlDatabase, Statement, begin, roll_back};
 
 use super::call::{Answer, Call, CallState, OutgoingCall};
 use super::error::CallError;
@@ -24,10 +23,15 @@ use super::timeouts::SuspendedTimeouts;
 /// The longest stored answer in bytes; the rest is cut off.
 pub const ANSWER_BYTES_MAX: usize = 16 * 1024;
 
-/// The result of sending or settling a call.
+/// The state of a call after an attempt to send or settle it. A refusal of the guard is [`CallError::Refused`] instead:
+///
+/// ```compile_fail,E0599
+/// # use fencepost_guards::unfenced::CallProgress;
+/// let is_stale = |progress| matches!(progress, CallProgress::Refused(_));
+/// ```
 #[must_use = "an open call must be settled later"]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CallOutcome {
+pub enum CallProgress {
     /// It is done or refused, now or by an earlier send.
     Settled(Call),
     /// It is still open: there was no definite answer, or another process is sending it at this moment.
@@ -35,8 +39,6 @@ pub enum CallOutcome {
     /// It may have been sent, and sending it again could do it twice: the service has no idempotency keys, or
     /// may have forgotten this one. [Ask](Calls::ask), or [conclude](Calls::conclude).
     MustAsk(Call),
-    /// The guard refused the grant of the caller. Nothing was sent.
-    Refused(Refusal),
 }
 
 impl<DB: SqlDatabase> Calls<DB> {
@@ -58,7 +60,8 @@ impl<DB: SqlDatabase> Calls<DB> {
     ///
     /// # Errors
     ///
-    /// [`CallError`]. The record is correct in each case: `pending` if nothing was sent, `unknown` otherwise.
+    /// [`CallError::Refused`] for a stale or foreign grant, or another [`CallError`]. The record is correct in each
+    /// case: `pending` if nothing was sent, `unknown` otherwise.
     pub async fn send<F>(
         &self,
         pool: &Pool<DB>,
@@ -66,7 +69,7 @@ impl<DB: SqlDatabase> Calls<DB> {
         key: &IdempotencyKey,
         now: SystemTime,
         service: impl FnOnce(OutgoingCall) -> F,
-    ) -> Result<CallOutcome, CallError>
+    ) -> Result<CallProgress, CallError>
     where
         F: Future<Output = Answer>,
     {
@@ -74,21 +77,19 @@ impl<DB: SqlDatabase> Calls<DB> {
             BeginOutcome::Started(call) => call,
             BeginOutcome::Finished(outcome) => return Ok(outcome),
         };
-        let mut transaction = begin(pool).await?;
-        let mut call = match self.admit_and_find(&mut transaction, by, key).await? {
-            Ok(call) => call,
-            Err(refusal) => {
-                transaction.rollback().await?;
+        let (transaction, mut call) = match self.admit_and_find(begin(pool).await?, by, key).await {
+            Err(refused @ CallError::Refused(_)) => {
                 self.reset_to_pending(pool, &begun).await?;
-                return Ok(CallOutcome::Refused(refusal));
+                return Err(refused);
             }
+            found => found?,
         };
         if call.state.is_settled() {
-            return Ok(CallOutcome::Settled(call));
+            return Ok(CallProgress::Settled(call));
         }
         // Another process, with a grant that is as new, has started to send it since.
         if call.attempts != begun.attempts {
-            return Ok(CallOutcome::Open(call));
+            return Ok(CallProgress::Open(call));
         }
         self.call_and_commit(transaction, &mut call, service)
             .await?;
@@ -112,15 +113,11 @@ impl<DB: SqlDatabase> Calls<DB> {
         by: &Sequencer,
         key: &IdempotencyKey,
         service: impl FnOnce(OutgoingCall) -> F,
-    ) -> Result<CallOutcome, CallError>
+    ) -> Result<CallProgress, CallError>
     where
         F: Future<Output = Answer>,
     {
-        let mut transaction = begin(pool).await?;
-        let mut call = match self.admit_and_find(&mut transaction, by, key).await? {
-            Ok(call) => call,
-            Err(refusal) => return Ok(CallOutcome::Refused(refusal)),
-        };
+        let (transaction, mut call) = self.admit_and_find(begin(pool).await?, by, key).await?;
         if call.state == CallState::Unknown {
             self.call_and_commit(transaction, &mut call, service)
                 .await?;
@@ -132,24 +129,27 @@ impl<DB: SqlDatabase> Calls<DB> {
     /// a phone call. It also gives up a [pending](CallState::Pending) call that is no longer wanted, as
     /// refused. A settled call stays as it is.
     ///
+    /// Like [`Calls::record`], it takes the transaction, and returns it for you to commit.
+    ///
     /// # Errors
     ///
-    /// [`CallError`]. Roll back.
-    pub async fn conclude(
+    /// [`CallError`]. The transaction is rolled back.
+    pub async fn conclude<'c>(
         &self,
-        transaction: &mut Transaction<'_, DB>,
+        transaction: Transaction<'c, DB>,
         by: &Sequencer,
         key: &IdempotencyKey,
         answer: Answer,
-    ) -> Result<CallOutcome, CallError> {
-        let mut call = match self.admit_and_find(transaction, by, key).await? {
-            Ok(call) => call,
-            Err(refusal) => return Ok(CallOutcome::Refused(refusal)),
-        };
-        if !call.state.is_settled() {
-            self.record_answer(transaction, &mut call, answer).await?;
+    ) -> Result<(Transaction<'c, DB>, CallProgress), CallError> {
+        let (mut transaction, mut call) = self.admit_and_find(transaction, by, key).await?;
+        if !call.state.is_settled()
+            && let Err(error) = self
+                .record_answer(&mut transaction, &mut call, answer)
+                .await
+        {
+            return Err(roll_back(transaction, error).await);
         }
-        Ok(outcome(call))
+        Ok((transaction, outcome(call)))
     }
 
     /// The first transaction. After its commit, the call may have been sent.
@@ -160,16 +160,12 @@ impl<DB: SqlDatabase> Calls<DB> {
         key: &IdempotencyKey,
         now: SystemTime,
     ) -> Result<BeginOutcome, CallError> {
-        let mut transaction = begin(pool).await?;
-        let mut call = match self.admit_and_find(&mut transaction, by, key).await? {
-            Ok(call) => call,
-            Err(refusal) => return Ok(BeginOutcome::Finished(CallOutcome::Refused(refusal))),
-        };
+        let (mut transaction, mut call) = self.admit_and_find(begin(pool).await?, by, key).await?;
         if call.state.is_settled() {
-            return Ok(BeginOutcome::Finished(CallOutcome::Settled(call)));
+            return Ok(BeginOutcome::Finished(CallProgress::Settled(call)));
         }
         if !self.service.may_send(&call, now) {
-            return Ok(BeginOutcome::Finished(CallOutcome::MustAsk(call)));
+            return Ok(BeginOutcome::Finished(CallProgress::MustAsk(call)));
         }
         call.attempts = call.attempts.saturating_add(1);
         call.state = CallState::Unknown;
@@ -219,17 +215,27 @@ impl<DB: SqlDatabase> Calls<DB> {
         Ok(())
     }
 
-    /// Asks the guard about the caller's grant, which locks the mark, and reads the call.
-    async fn admit_and_find(
+    /// Asks the guard about the caller's grant, which locks the mark, and reads the call. Rolls back after an error.
+    async fn admit_and_find<'c>(
+        &self,
+        transaction: Transaction<'c, DB>,
+        by: &Sequencer,
+        key: &IdempotencyKey,
+    ) -> Result<(Transaction<'c, DB>, Call), CallError> {
+        let mut transaction = self.guard.fenced(transaction, by).await?;
+        match self.find_for(&mut transaction, by, key).await {
+            Ok(call) => Ok((transaction, call)),
+            Err(error) => Err(roll_back(transaction, error).await),
+        }
+    }
+
+    /// Reads a call that the admitted grant `by` may settle.
+    async fn find_for(
         &self,
         transaction: &mut Transaction<'_, DB>,
         by: &Sequencer,
         key: &IdempotencyKey,
-    ) -> Result<Result<Call, Refusal>, CallError> {
-        let verdict = self.guard.raise(transaction, by).await?;
-        if let Err(refusal) = verdict.into_result() {
-            return Ok(Err(refusal));
-        }
+    ) -> Result<Call, CallError> {
         let Some(call) = self.find(transaction, key).await? else {
             let key = key.clone();
             return Err(CallError::NoSuchCall { key });
@@ -241,7 +247,7 @@ impl<DB: SqlDatabase> Calls<DB> {
                 resource: by.resource.clone(),
             });
         }
-        Ok(Ok(call))
+        Ok(call)
     }
 
     async fn record_answer(
@@ -291,13 +297,13 @@ impl<DB: SqlDatabase> Calls<DB> {
 /// The result of the first transaction.
 enum BeginOutcome {
     Started(Call),
-    Finished(CallOutcome),
+    Finished(CallProgress),
 }
 
-fn outcome(call: Call) -> CallOutcome {
+fn outcome(call: Call) -> CallProgress {
     match call.state.is_settled() {
-        true => CallOutcome::Settled(call),
-        false => CallOutcome::Open(call),
+        true => CallProgress::Settled(call),
+        false => CallProgress::Open(call),
     }
 }
 

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::time::SystemTime;
 
-use fencepost_core::guard::{EqualTokens, Refusal};
+use fencepost_core::guard::EqualTokens;
 use fencepost_core::sequencer::Sequencer;
 use sqlx::Transaction;
 
-use crate::sql::{GuardTable, SqlDatabase, SqlError, Statement, TableName};
+use crate::sql::{GuardTable, SqlDatabase, SqlError, Statement, TableName, roll_back};
 
 use super::call::{Call, CallState};
 use super::error::CallError;
@@ -29,19 +29,23 @@ pub struct Calls<DB> {
     pub(super) service: ServiceOptions,
 }
 
-/// The result of recording a call.
-#[must_use = "a call may be made only when it is recorded"]
+/// A call that [`Calls::record`] has recorded or found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecordOutcome {
     /// It is recorded once your transaction commits. Then send it.
     New(Call),
     /// The same grant recorded it before: the work is being repeated.
     Existing(Call),
-    /// An earlier grant for this resource has left calls open, of which this is the oldest. Nothing was
-    /// recorded. Settle it first: whether the new call is still wanted may depend on the result.
-    Unsettled(Call),
-    /// The guard refused the grant as stale or foreign. Nothing was recorded; roll back.
-    Refused(Refusal),
+}
+
+impl RecordOutcome {
+    /// Returns the call, new or not.
+    #[must_use]
+    pub fn into_call(self) -> Call {
+        match self {
+            Self::New(call) | Self::Existing(call) => call,
+        }
+    }
 }
 
 impl<DB: SqlDatabase> Calls<DB> {
@@ -106,13 +110,48 @@ impl<DB: SqlDatabase> Calls<DB> {
     /// own writes commit together, or not at all. Nothing is sent.
     ///
     /// Call it before the transaction's first read. The same grant, operation and request return the same
-    /// call, however often you repeat the work. `now` becomes the time of the record.
+    /// call, with the key that it was recorded with, however often you repeat the work. `now` becomes the time of
+    /// the record.
+    ///
+    /// Like [`GuardTable::fenced`], it takes the transaction, and rolls it back after any error. So a program that
+    /// ignores a refusal cannot commit:
+    ///
+    /// ```compile_fail,E0382
+    /// # use fencepost_guards::{sequencer::Sequencer, unfenced::{Calls, Operation}};
+    /// # async fn example(tx: sqlx::SqliteTransaction<'_>, calls: Calls<sqlx::Sqlite>, grant: Sequencer, now: std::time::SystemTime) {
+    /// let _ = calls.record(tx, &grant, &Operation::Only, "5 EUR", now).await;
+    /// let _ = tx.commit().await;
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
-    /// [`CallError::KeyTaken`] and [`CallError::OnlyCallConflict`] for calls that the service could not
-    /// distinguish; [`CallError::Request`]; [`CallError::Sql`]. Roll back after any of them.
-    pub async fn record(
+    /// [`CallError::Refused`] for a stale or foreign grant; [`CallError::Unsettled`]; [`CallError::KeyTaken`] and
+    /// [`CallError::OnlyCallConflict`] for calls that the service could not distinguish; [`CallError::Request`];
+    /// [`CallError::Sql`].
+    pub async fn record<'c>(
+        &self,
+        transaction: Transaction<'c, DB>,
+        sequencer: &Sequencer,
+        operation: &Operation,
+        request: &str,
+        now: SystemTime,
+    ) -> Result<(Transaction<'c, DB>, RecordOutcome), CallError> {
+        if let Err(error) = check_request(request) {
+            return Err(roll_back(transaction, error).await);
+        }
+        let mut transaction = self.guard.fenced(transaction, sequencer).await?;
+        match self
+            .find_or_insert(&mut transaction, sequencer, operation, request, now)
+            .await
+        {
+            Ok(recorded) => Ok((transaction, recorded)),
+            Err(error) => Err(roll_back(transaction, error).await),
+        }
+    }
+
+    /// Records a call in a fenced transaction, unless it is recorded.
+    async fn find_or_insert(
         &self,
         transaction: &mut Transaction<'_, DB>,
         sequencer: &Sequencer,
@@ -120,12 +159,8 @@ impl<DB: SqlDatabase> Calls<DB> {
         request: &str,
         now: SystemTime,
     ) -> Result<RecordOutcome, CallError> {
-        check_request(request)?;
-        let verdict = self.guard.raise(transaction, sequencer).await?;
-        if let Err(refusal) = verdict.into_result() {
-            return Ok(RecordOutcome::Refused(refusal));
-        }
         let key = IdempotencyKey::new(sequencer, operation, self.service.key_format);
+        // Not by `key`: a stored key may have an older format.
         let mut sql = self.select_by_grant(sequencer);
         sql.push(" AND ")
             .push_name("operation")
@@ -134,7 +169,7 @@ impl<DB: SqlDatabase> Calls<DB> {
         if let Some(call) = self.first(transaction, sql).await? {
             return match call.request == request {
                 true => Ok(RecordOutcome::Existing(call)),
-                false => Err(CallError::KeyTaken { key }),
+                false => Err(CallError::KeyTaken { key: call.key }),
             };
         }
         let mut sql = self.select_by_grant(sequencer);
@@ -149,7 +184,7 @@ impl<DB: SqlDatabase> Calls<DB> {
             return Err(CallError::OnlyCallConflict { key });
         }
         if let Some(call) = self.oldest_open_call(transaction, sequencer).await? {
-            return Ok(RecordOutcome::Unsettled(call));
+            return Err(CallError::Unsettled(Box::new(call)));
         }
         let call = Call {
             key,

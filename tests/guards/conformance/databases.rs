@@ -11,12 +11,12 @@ use fencepost_guards::{
     EqualTokens,
     resource::ResourceName,
     sequencer::Sequencer,
-    sql::{GuardTable, GuardedTable, SqlError, SqlGuard, WriteOutcome},
+    sql::{GuardTable, GuardedTable, SqlError, SqlGuard},
 };
 use fencepost_testing::size::short_or_full;
 use sqlx::{Connection as _, MySql, Postgres, Sqlite, Transaction};
 
-use crate::fixtures::verdict;
+use crate::fixtures::verdict_or_failure;
 
 use super::{
     builtin_guards::{EQUAL_TOKEN_RULES, ONE_STEP, assert_conforms_with, profile, rules},
@@ -192,15 +192,8 @@ impl<DB: ConformanceDatabase> DatabaseHandle<DB> {
         write: &Write,
         sequencer: &Sequencer,
     ) -> Result<Answer, BoxError> {
-        let outcome = DB::upsert(&self.rows, &mut self.connection, write, sequencer).await?;
-        Ok(match outcome {
-            WriteOutcome::Written => Answer::Admitted,
-            WriteOutcome::Stale { required, .. } => Answer::Stale {
-                required: Some(required),
-            },
-            WriteOutcome::Foreign(_) => Answer::Foreign,
-            other => return Err(format!("{other:?}").into()),
-        })
+        let written = DB::upsert(&self.rows, &mut self.connection, write, sequencer).await;
+        Ok(verdict_or_failure(written)?.map_or_else(Answer::from, |()| Answer::Admitted))
     }
 
     async fn write_behind_mark(
@@ -213,7 +206,7 @@ impl<DB: ConformanceDatabase> DatabaseHandle<DB> {
         let transaction: Transaction<'_, DB> = begun.map_err(SqlError::from)?;
         steps.pause("begun").await?;
         let mut transaction = match self.marks.fenced(transaction, sequencer).await {
-            Err(SqlError::Refused(refusal)) => return Ok(verdict(refusal).into()),
+            Err(SqlError::Refused(refusal)) => return Ok(refusal.into()),
             fenced => fenced?,
         };
         steps.pause("mark raised").await?;

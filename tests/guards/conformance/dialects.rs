@@ -4,7 +4,7 @@ use fencepost_conformance::{BoxError, Write};
 use fencepost_guards::{
     resource::ResourceName,
     sequencer::Sequencer,
-    sql::{GuardedTable, SqlDatabase, SqlError, WriteOutcome},
+    sql::{GuardedTable, SqlDatabase, SqlError},
     token::TokenValue,
 };
 use fencepost_testing::{databases, scratch};
@@ -54,7 +54,7 @@ pub(super) trait ConformanceDatabase: SqlDatabase<Connection: Sync> {
         connection: &mut Self::Connection,
         write: &Write,
         sequencer: &Sequencer,
-    ) -> impl Future<Output = SqlResult<WriteOutcome>> + Send;
+    ) -> impl Future<Output = SqlResult<()>> + Send;
 
     /// Writes a row without a token.
     fn write_value(
@@ -113,7 +113,7 @@ macro_rules! server {
                 connection: &mut Self::Connection,
                 write: &Write,
                 sequencer: &Sequencer,
-            ) -> SqlResult<WriteOutcome> {
+            ) -> SqlResult<()> {
                 let row = rows.write(&write.resource, sequencer);
                 let row = row.key(write.resource.as_str());
                 row.set("value", i64::from(write.value))

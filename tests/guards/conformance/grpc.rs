@@ -11,7 +11,7 @@ use fencepost_conformance::{
     check_cases,
 };
 use fencepost_guards::{
-    EqualTokens, Verdict,
+    EqualTokens, Refusal,
     http::{GuardLayer, StaleAnswer, resource_of_token},
     memory::MemoryGuard,
     resource::ResourceName,
@@ -68,11 +68,11 @@ async fn write(
         || Status::invalid_argument("the message must be a value, a space and a resource");
     let (value, resource) = parsed(request.get_ref()).ok_or_else(malformed)?;
     match backend.write(&resource, value, admitted).await {
-        Verdict::Admitted => Ok(Response::new(String::new())),
-        Verdict::Stale {
+        Ok(()) => Ok(Response::new(String::new())),
+        Err(Refusal::Stale {
             presented,
             required,
-        } => {
+        }) => {
             let stale = StaleAnswer {
                 presented,
                 required,
@@ -81,7 +81,7 @@ async fn write(
             let code = Code::FailedPrecondition;
             Err(Status::with_metadata(code, stale.to_string(), metadata))
         }
-        Verdict::Foreign(foreign) => Err(Status::permission_denied(foreign.to_string())),
+        Err(Refusal::Foreign(foreign)) => Err(Status::permission_denied(foreign.to_string())),
     }
 }
 

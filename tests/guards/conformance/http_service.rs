@@ -13,7 +13,7 @@ use fencepost_conformance::{
     check_cases,
 };
 use fencepost_guards::{
-    EqualTokens, Verdict,
+    EqualTokens, Refusal,
     fenced::FencedResource,
     http::{GuardLayer, StaleAnswer},
     memory::{MemoryGuard, MemoryStore},
@@ -24,6 +24,7 @@ use fencepost_guards::{
 use http_body_util::Full;
 use tokio::sync::Mutex;
 
+use crate::fixtures::{Judged as _, Verdict};
 use crate::http::test_server::{PlainClient, TestServer, plain_client, read_response};
 
 use super::builtin_guards::{EQUAL_TOKEN_RULES, assert_conforms, issuer, profile, rules};
@@ -51,14 +52,14 @@ impl Backend {
         admitted: &Sequencer,
     ) -> Verdict {
         match self {
-            Self::Guarded(values) => values.apply(resource, &value, admitted).await.unwrap(),
+            Self::Guarded(values) => values.apply(resource, &value, admitted).await.verdict(),
             Self::Unguarded(values) => {
                 // Every other write is delayed between the layer and the store.
                 for _ in 0..if value.is_multiple_of(2) { 0 } else { 100 } {
                     tokio::task::yield_now().await;
                 }
                 values.lock().await.insert(resource.clone(), value);
-                Verdict::Admitted
+                Ok(())
             }
         }
     }
@@ -97,16 +98,16 @@ async fn put(
     let value: u32 = value.parse().unwrap();
     let applied = backend.write(&admitted.resource, value, &admitted).await;
     match applied {
-        Verdict::Admitted => Response::default(),
-        Verdict::Stale {
+        Ok(()) => Response::default(),
+        Err(Refusal::Stale {
             presented,
             required,
-        } => StaleAnswer {
+        }) => StaleAnswer {
             presented,
             required,
         }
         .to_response(),
-        Verdict::Foreign(foreign) => panic!("the layer admitted a foreign token: {foreign}"),
+        Err(Refusal::Foreign(foreign)) => panic!("the layer admitted a foreign token: {foreign}"),
     }
 }
 

@@ -8,14 +8,14 @@ use fencepost_conformance::{
     check_cases,
 };
 use fencepost_guards::{
-    EqualTokens, Guard as _, Verdict, memory::MemoryGuard, resource::ResourceName,
-    sequencer::Sequencer, sql::SqlError,
+    EqualTokens, Guard as _, memory::MemoryGuard, resource::ResourceName, sequencer::Sequencer,
+    sql::SqlError,
 };
 use sqlx::{Connection as _, MySql, Postgres, Transaction};
 
 use crate::dedicated_servers::DedicatedServer;
 
-use crate::fixtures::fence_and_commit;
+use crate::fixtures::{Judged as _, Verdict, fence_and_commit};
 
 use super::{
     builtin_guards::rules,
@@ -113,14 +113,15 @@ impl<DB: ConformanceDatabase + DedicatedServer> Handle for DedicatedHandle<DB> {
             return Ok(Answer::Invalid);
         };
         let verdict = match self.mistake {
-            Mistake::MarksInTheService => self.service_marks.admit(&sequencer).await?,
+            Mistake::MarksInTheService => self.service_marks.admit(&sequencer).await.verdict(),
             _ => self.raise_separately(&sequencer).await?,
         };
-        if verdict == Verdict::Admitted {
-            steps.pause("mark raised").await?;
-            DB::write_value(&mut self.inner.connection, write).await?;
+        if let Err(refusal) = verdict {
+            return Ok(refusal.into());
         }
-        Ok(verdict.into())
+        steps.pause("mark raised").await?;
+        DB::write_value(&mut self.inner.connection, write).await?;
+        Ok(Answer::Admitted)
     }
 
     async fn read(&mut self, resource: &ResourceName) -> Result<Contents, BoxError> {

@@ -113,8 +113,8 @@ impl<S: ValueStore> Handle for StoreHandle<S> {
             return Ok(Answer::Invalid);
         };
         let mutation = S::mutation(write.value);
-        let applied = self.0.apply(&write.resource, &mutation, &sequencer).await?;
-        Ok(applied.into())
+        let applied = self.0.apply(&write.resource, &mutation, &sequencer).await;
+        Ok(Answer::of(applied)?)
     }
 
     async fn read(&mut self, resource: &ResourceName) -> Result<Contents, BoxError> {

@@ -1,13 +1,13 @@
 //! Triggers and this crate's guards on one table: the guards return the same results as without triggers.
 
 use fencepost_guards::{
-    Rules, Verdict,
+    Refusal, Rules,
     enforcement::{Deletes, Dialect, Enforcement, GuardTableScript, TriggerRefusal},
-    sql::{self, GuardTable, GuardedTable, WriteOutcome, trigger_refusal},
+    sql::{self, GuardTable, GuardedTable, trigger_refusal},
 };
 use sqlx::{Connection as _, MySqlConnection, PgConnection, SqliteConnection};
 
-use crate::fixtures::{fence_and_commit, issuer, resource, sequencer, token};
+use crate::fixtures::{Judged as _, fence_and_commit, issuer, resource, sequencer, token};
 
 use super::TestDatabase;
 
@@ -25,21 +25,17 @@ where
     let table = GuardedTable::<DB>::open(connection, "accounts", &["id"], "fencing_token", rules());
     let table = table.await.unwrap();
     let account = resource(ACCOUNT);
-    let refused = WriteOutcome::Stale {
+    let refused = Err(Refusal::Stale {
         presented: token(6),
         required: token(7),
-    };
-    for (presented, expected) in [
-        (6, refused.clone()),
-        (7, WriteOutcome::Written),
-        (9, WriteOutcome::Written),
-    ] {
+    });
+    for (presented, expected) in [(6, refused.clone()), (7, Ok(())), (9, Ok(()))] {
         let sequencer = sequencer(presented);
         let write = table
             .write(&account, &sequencer)
             .key(1_i64)
             .set("balance", 11_i64);
-        let outcome = write.update(connection).await.unwrap();
+        let outcome = write.update(connection).await.verdict();
         assert_eq!(outcome, expected);
     }
     let late = sequencer(8);
@@ -47,21 +43,18 @@ where
         .write(&account, &late)
         .key(1_i64)
         .set("balance", 12_i64);
-    let outcome = write.upsert(connection).await.unwrap();
-    let stale = WriteOutcome::Stale {
+    let outcome = write.upsert(connection).await.verdict();
+    let stale = Err(Refusal::Stale {
         presented: token(8),
         required: token(9),
-    };
+    });
     assert_eq!(outcome, stale);
     let new = sequencer(5);
     let write = table
         .write(&account, &new)
         .key(4_i64)
         .set("balance", 40_i64);
-    assert_eq!(
-        write.upsert(connection).await.unwrap(),
-        WriteOutcome::Written
-    );
+    assert_eq!(write.upsert(connection).await.verdict(), Ok(()));
 }
 
 async fn a_row_that_was_deleted<DB: sql::SqlDatabase>(connection: &mut DB::Connection)
@@ -75,11 +68,11 @@ where
         .write(&resource(ACCOUNT), &late)
         .key(1_i64)
         .set("balance", 12_i64);
-    let stale = WriteOutcome::Stale {
+    let stale = Err(Refusal::Stale {
         presented: token(6),
         required: token(7),
-    };
-    assert_eq!(write.upsert(connection).await.unwrap(), stale);
+    });
+    assert_eq!(write.upsert(connection).await.verdict(), stale);
 }
 
 async fn marks<DB: sql::SqlDatabase>(connection: &mut DB::Connection) {
@@ -87,15 +80,15 @@ async fn marks<DB: sql::SqlDatabase>(connection: &mut DB::Connection) {
         .await
         .unwrap();
     for (presented, expected) in [
-        (7, Verdict::Admitted),
-        (7, Verdict::Admitted),
-        (9, Verdict::Admitted),
+        (7, Ok(())),
+        (7, Ok(())),
+        (9, Ok(())),
         (
             8,
-            Verdict::Stale {
+            Err(Refusal::Stale {
                 presented: token(8),
                 required: token(9),
-            },
+            }),
         ),
     ] {
         let transaction = connection.begin().await.unwrap();

@@ -10,7 +10,7 @@ use fencepost_guards::{
 use fencepost_testing::{databases::Mariadb, releases::recorded};
 use sqlx::Connection as _;
 
-use crate::fixtures::{rules, sequencer_for};
+use crate::fixtures::{refused_resource, rules, sequencer_for};
 
 use super::{ACCOUNTS, Session, TestDatabase, tools::warnings_of};
 
@@ -41,8 +41,7 @@ async fn present<DB: SqlDatabase>(
     let sequencer = |(id, token)| sequencer_for("bank", &format!("accounts/{id}"), token);
     let group: Vec<_> = (1..).zip(tokens).map(sequencer).collect();
     let fenced = guard.fenced_all(connection.begin().await.unwrap(), &group);
-    let fenced = fenced.await.unwrap();
-    let mut tx = fenced.map_err(|refused| (refused.resource.to_string(), refused.refusal))?;
+    let mut tx = fenced.await.map_err(refused_resource)?;
     admitted(&mut tx).await;
     tx.commit().await.unwrap();
     Ok(())

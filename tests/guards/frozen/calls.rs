@@ -2,9 +2,7 @@
 
 use std::cell::Cell;
 
-use fencepost_guards::unfenced::{
-    Answer, CallOutcome, Calls, IdempotencyKey, Operation, RecordOutcome,
-};
+use fencepost_guards::unfenced::{Answer, CallProgress, Calls, IdempotencyKey, Operation};
 
 use super::*;
 use crate::unfenced::fixture::{HOUR, at, day, done};
@@ -33,14 +31,10 @@ impl<DB: TestDialect> Database<DB> {
         );
         let (calls, mut keys) = (calls.await.unwrap(), Vec::new());
         for by in grants {
-            let mut transaction = connection.begin().await.unwrap();
-            match calls
-                .record(&mut transaction, by, &Operation::Only, "5 EUR", at(0))
-                .await
-            {
-                Ok(RecordOutcome::New(call)) => keys.push(call.key),
-                other => panic!("{other:?}"),
-            }
+            let transaction = connection.begin().await.unwrap();
+            let recorded = calls.record(transaction, by, &Operation::Only, "5 EUR", at(0));
+            let (transaction, recorded) = recorded.await.unwrap();
+            keys.push(recorded.into_call().key);
             transaction.commit().await.unwrap();
         }
         (marks, calls, keys)
@@ -103,9 +97,9 @@ async fn a_call_outlasts_the_timeouts_and_its_waiters_get_an_error<DB: TestDiale
         answer
     };
     let sent = calls.send(&pool, &by[0], &keys[0], at(1), |_| slow(Answer::Unknown));
-    assert!(matches!(sent.await.unwrap(), CallOutcome::Open(_)));
+    assert!(matches!(sent.await.unwrap(), CallProgress::Open(_)));
     let asked = calls.ask(&pool, &by[0], &keys[0], |_| slow(done("paid")));
-    assert!(matches!(asked.await.unwrap(), CallOutcome::Settled(_)));
+    assert!(matches!(asked.await.unwrap(), CallProgress::Settled(_)));
 }
 
 async fn the_timeouts_return_after_a_call_even_if_it_is_cancelled<DB: TestDialect>(

@@ -2,16 +2,13 @@
 
 use std::time::Instant;
 
-use fencepost_guards::{
-    issuer_table::{AcquireOutcome, IssuerTable},
-    sql::WriteOutcome,
-};
+use fencepost_guards::issuer_table::{AcquireOutcome, IssuerTable};
 use fencepost_testing::waiting::eventually;
 use sqlx::MySql;
 
 use super::*;
 use crate::{
-    fixtures::{ACCOUNT, resource},
+    fixtures::{ACCOUNT, Judged as _, resource},
     issuer_table::{bank, holder, ttl},
 };
 
@@ -57,14 +54,8 @@ async fn a_frozen_write_to_a_token_column_ends_and_commits_nothing<DB: TestDiale
         write.key(DB::number(1)).set("balance", DB::number(1))
     };
     let mut frozen = database.limited_pool().await.begin().await.unwrap();
-    assert_eq!(
-        write(7).update(&mut frozen).await.unwrap(),
-        WriteOutcome::Written
-    );
-    assert_eq!(
-        in_time(write(8).update(&mut next)).await.unwrap(),
-        WriteOutcome::Written
-    );
+    assert_eq!(write(7).update(&mut frozen).await.verdict(), Ok(()));
+    assert_eq!(in_time(write(8).update(&mut next)).await.verdict(), Ok(()));
     frozen.commit().await.unwrap_err();
     assert_eq!(database.history().await, [8]);
 }

@@ -6,7 +6,7 @@ use axum::{Router, extract::Extension, routing::any};
 use fencepost_guards::resource::ResourceName;
 use fencepost_guards::sequencer::Sequencer;
 use fencepost_guards::{
-    Guard, Mark, Verdict, context,
+    Guard, GuardError, Mark, context,
     http::{GuardLayer, resource_of_token},
     memory::MemoryGuard,
 };
@@ -196,8 +196,8 @@ struct Secret;
 impl Guard for Broken {
     type Error = Secret;
 
-    async fn admit(&self, _: &Sequencer) -> Result<Verdict, Secret> {
-        Err(Secret)
+    async fn admit(&self, _: &Sequencer) -> Result<(), GuardError<Secret>> {
+        Err(GuardError::Failed(Secret))
     }
 
     async fn high_water(&self, _: &ResourceName) -> Result<Option<Mark>, Secret> {

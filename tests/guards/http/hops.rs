@@ -66,8 +66,7 @@ async fn store(guard: &Arc<MemoryGuard>, written: &Arc<Mutex<Vec<Sequencer>>>) -
     let layer = GuardLayer::new(Arc::clone(&guard), issuer("bank")).bound_to(resource_of_token);
     let write = async move |Extension(sequencer): Extension<Sequencer>| {
         let mut written = written.lock().unwrap();
-        let verdict = guard.admit_now(&sequencer).unwrap();
-        verdict.into_result().unwrap();
+        guard.admit_now(&sequencer).unwrap();
         written.push(sequencer);
     };
     TestServer::axum(Router::new().route("/", post(write)).layer(layer)).await
@@ -109,8 +108,7 @@ async fn a_token_travels_by_http_and_grpc_and_http_to_the_write() {
 #[tokio::test]
 async fn a_holder_that_lost_its_lease_is_refused_at_the_end_of_the_chain() {
     let chain = Chain::new().await;
-    let newer = chain.guard.admit(&sequencer(9)).await.unwrap();
-    newer.into_result().unwrap();
+    chain.guard.admit(&sequencer(9)).await.unwrap();
     // The earlier services have not seen the newer holder; the last one has.
     let (status, body) = chain.post(&fencing_client(), &sequencer(7)).await.unwrap();
     let wanted = "stale fencing token: presented 7, required at least 9";

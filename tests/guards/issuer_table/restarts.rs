@@ -2,7 +2,7 @@
 //! release, its expiry, the holder's next grant, a crash of the server, or a restored backup.
 
 use fencepost_guards::{
-    Guard as _, Rules, Verdict,
+    Guard as _, Refusal, Rules,
     issuer_table::{AcquireOutcome, IssuerTable, LeaseOutcome},
     sequencer::Sequencer,
     sql::{GuardTable, SqlGuard},
@@ -11,6 +11,7 @@ use fencepost_testing::waiting::{TIMEOUT, eventually};
 use sqlx::{MySql, Pool, Postgres};
 
 use crate::dedicated_servers::DedicatedServer;
+use crate::fixtures::Judged as _;
 
 use super::{acquire, bank, granted, holder, resource, ttl};
 
@@ -40,12 +41,12 @@ impl<DB: DedicatedServer> Process<DB> {
         for old in &*earlier {
             assert!(old.token < sequencer.token, "{sequencer} after {old}");
         }
-        let verdict = self.guard.admit(&sequencer).await.unwrap();
-        assert_eq!(verdict, Verdict::Admitted, "{sequencer}");
+        let verdict = self.guard.admit(&sequencer).await.verdict();
+        assert_eq!(verdict, Ok(()), "{sequencer}");
         for old in &*earlier {
-            let verdict = self.guard.admit(old).await.unwrap();
+            let verdict = self.guard.admit(old).await.verdict();
             assert!(
-                matches!(verdict, Verdict::Stale { required, .. } if required == sequencer.token),
+                matches!(verdict, Err(Refusal::Stale { required, .. }) if required == sequencer.token),
                 "{old} after {sequencer}: {verdict:?}"
             );
         }
@@ -92,8 +93,8 @@ impl<DB: DedicatedServer> Process<DB> {
             AcquireOutcome::HeldByOther { token, .. } => assert_eq!(token, last.token),
             granted @ AcquireOutcome::Granted(_) => panic!("two hold at once: {granted:?}"),
         }
-        let verdict = self.guard.admit(last).await.unwrap();
-        assert_eq!(verdict, Verdict::Admitted);
+        let verdict = self.guard.admit(last).await.verdict();
+        assert_eq!(verdict, Ok(()));
     }
 }
 

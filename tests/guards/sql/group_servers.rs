@@ -81,7 +81,7 @@ async fn round_trips<DB: TestDialect>(url: &str) -> Vec<u64> {
         present(&guard, &mut connection, &group).await.unwrap();
         let tx = connection.begin().await.unwrap();
         let before = proxy.round_trips();
-        let tx = guard.fenced_all(tx, &group).await.unwrap().unwrap();
+        let tx = guard.fenced_all(tx, &group).await.unwrap();
         counts.push(proxy.round_trips() - before);
         tx.commit().await.unwrap();
     }
@@ -104,7 +104,7 @@ async fn marks_are_locked_in_the_order_of_their_bytes<DB: Server>(database: Data
         let waiting = async {
             let tx = waiter.begin().await.unwrap();
             let fenced = guard.fenced_all(tx, later.iter().rev()).await;
-            let mut tx = fenced.unwrap().unwrap();
+            let mut tx = fenced.unwrap();
             let balance = DB::numbers(&mut tx, BALANCE).await.unwrap();
             tx.commit().await.unwrap();
             balance[0][0]
@@ -154,7 +154,7 @@ async fn a_large_group_locks_no_other_mark(database: Database<MySql>) {
     let (group, beside) = (numbered(1_000, 5), [sequencer_for("bank", "beside", 5)]);
     present(&guard, &mut small, &beside).await.unwrap();
     let tx = MySql::begin(&mut large, "SERIALIZABLE").await.unwrap();
-    let _tx = guard.fenced_all(tx, &group).await.unwrap().unwrap();
+    let _tx = guard.fenced_all(tx, &group).await.unwrap();
     MySql::run(&mut small, MySql::IMPATIENT).await.unwrap();
     present(&guard, &mut small, &beside).await.unwrap();
 }
@@ -196,7 +196,7 @@ async fn the_call_can_run_in_a_spawned_task() {
         let locks: Vec<(Sequencer, u8)> = numbered(2, 5).into_iter().zip(0..).collect();
         let tx = pool.begin().await.unwrap();
         let fenced = guard.fenced_all(tx, locks.iter().map(|lock| &lock.0)).await;
-        fenced.unwrap().is_ok()
+        fenced.is_ok()
     });
     assert!(task.await.unwrap());
 }

@@ -1,13 +1,13 @@
 //! `fenced_all`: all marks of a group are raised, or the transaction is rolled back.
 
 use fencepost_guards::{
-    EqualTokens, Foreign, Rules, Verdict,
+    EqualTokens, Foreign, Refusal, Rules,
     sequencer::Sequencer,
     sql::{GuardTable, SqlError},
 };
 use sqlx::Connection as _;
 
-use crate::fixtures::{issuer, rules, sequencer_for, stale, verdict};
+use crate::fixtures::{Verdict, issuer, refused_resource, rules, sequencer_for, stale};
 
 use super::{
     database::{Database, TestDialect},
@@ -44,17 +44,19 @@ pub(super) async fn present<DB: TestDialect>(
     group: &[Sequencer],
 ) -> Result<(), (String, Verdict)> {
     let tx = connection.begin().await.unwrap();
-    match guard.fenced_all(tx, group).await.unwrap() {
-        Ok(tx) => tx.commit().await.map_err(|error| panic!("{error}")),
-        Err(refused) => Err((refused.resource.to_string(), verdict(refused.refusal))),
-    }
+    let fenced = guard.fenced_all(tx, group).await;
+    let tx = fenced
+        .map_err(refused_resource)
+        .map_err(|(resource, refusal)| (resource, Err(refusal)))?;
+    tx.commit().await.unwrap();
+    Ok(())
 }
 
 fn foreign(presented: &str, expected: &str) -> Verdict {
-    Verdict::Foreign(Foreign::Issuer {
+    Err(Refusal::Foreign(Foreign::Issuer {
         presented: issuer(presented),
         expected: issuer(expected),
-    })
+    }))
 }
 
 /// The tokens of all marks in the order of their names, as this connection sees them.
@@ -78,7 +80,7 @@ async fn new_and_old_marks_are_raised_at_each_isolation_level<DB: TestDialect>(
             sequencer.token = token.try_into().unwrap();
         }
         let tx = DB::begin(&mut connection, level).await.unwrap();
-        let mut tx = guard.fenced_all(tx, &group).await.unwrap().unwrap();
+        let mut tx = guard.fenced_all(tx, &group).await.unwrap();
         DB::run(&mut tx, DEPOSIT).await.unwrap();
         tx.commit().await.unwrap();
         for sequencer in &group {
@@ -105,10 +107,10 @@ async fn the_first_refused_resource_is_named_and_nothing_commits<DB: TestDialect
         let group = group(&[&[("z", 2), ("b", 2)], invalid, &[("a", 2)]].concat());
         let mut tx = connection.begin().await.unwrap();
         DB::run(&mut tx, DEPOSIT).await.unwrap();
-        let refused = guard.fenced_all(tx, &group).await.unwrap().err().unwrap();
+        let refused = guard.fenced_all(tx, &group).await.unwrap_err();
         assert!(refused.to_string().starts_with(&format!("{resource}: ")));
-        assert_eq!(refused.resource.as_str(), resource);
-        assert_eq!(verdict(refused.refusal), expected);
+        let (named, refusal) = refused_resource(refused);
+        assert_eq!((named.as_str(), Err(refusal)), (resource, expected));
 
         // The marks are free before the connection is used again.
         let mut other = database.connect().await;

@@ -1,12 +1,14 @@
 //! The table of marks: the mark commits with the caller's writes, or not at all.
 
 use fencepost_guards::{
-    Guard as _, Verdict,
+    Guard as _, Refusal,
     sql::{GuardTable, SqlError, SqlGuard},
 };
 use sqlx::Connection as _;
 
-use crate::fixtures::{ACCOUNT, fence_and_commit, resource, rules, sequencer, sequencer_for};
+use crate::fixtures::{
+    ACCOUNT, fence_and_commit, resource, rules, sequencer, sequencer_for, stale,
+};
 use crate::sql::{
     database::{Database, TestDialect},
     on_each_database,
@@ -18,6 +20,7 @@ on_each_database!(
     a_crash_between_check_and_write_leaves_neither,
     a_stale_token_ends_the_transaction_by_a_question_mark,
     a_refusal_rolls_the_transaction_back_and_frees_the_mark,
+    a_refusal_in_a_nested_transaction_loses_no_write_of_the_outer_one,
     a_dropped_transaction_keeps_the_mark_locked,
     a_pool_rolls_a_dropped_transaction_back,
     a_caller_that_gives_up_leaves_no_transaction_open,
@@ -118,6 +121,27 @@ async fn a_refusal_rolls_the_transaction_back_and_frees_the_mark<DB: TestDialect
     }
 }
 
+async fn a_refusal_in_a_nested_transaction_loses_no_write_of_the_outer_one<DB: TestDialect>(
+    database: Database<DB>,
+) {
+    let (guard, mut connection) = (database.marks(rules()).await, database.connect().await);
+    admits(&guard, &mut connection, 7).await;
+    let mut outer = connection.begin().await.unwrap();
+    DB::run(&mut outer, "UPDATE accounts SET balance = 1")
+        .await
+        .unwrap();
+    for _ in 0..2 {
+        let mut nested = outer.begin().await.unwrap();
+        DB::run(&mut nested, "UPDATE accounts SET balance = 6")
+            .await
+            .unwrap();
+        let error = guard.fenced(nested, &sequencer(6)).await.unwrap_err();
+        assert_eq!(error.refusal(), stale(6, 7).err().as_ref());
+    }
+    outer.commit().await.unwrap();
+    assert_eq!(database.account(1).await, Some((1, 0)));
+}
+
 /// As documented, the next holder waits until the connection is used again.
 async fn a_dropped_transaction_keeps_the_mark_locked<DB: TestDialect>(database: Database<DB>) {
     let guard = database.marks(rules()).await;
@@ -168,7 +192,7 @@ async fn marks_outlive_the_process_that_wrote_them<DB: TestDialect>(database: Da
     let (guard, mut connection) = (database.marks(rules()).await, database.connect().await);
     let tx = connection.begin().await.unwrap();
     let verdict = fence_and_commit(&guard, tx, &sequencer(6)).await.unwrap();
-    assert!(matches!(verdict, Verdict::Stale { .. }), "{verdict:?}");
+    assert!(matches!(verdict, Err(Refusal::Stale { .. })), "{verdict:?}");
 }
 
 async fn a_table_of_marks_that_is_not_one_is_refused_when_it_is_opened<DB: TestDialect>(

@@ -1,10 +1,10 @@
 //! Rows that carry their own mark: the statements, and the reasons for "no rows".
 
-use fencepost_guards::sql::{GuardedTable, RowWrite, SqlError, WriteOutcome};
+use fencepost_guards::sql::{GuardedTable, RowWrite, SqlError};
 use fencepost_testing::databases;
 use sqlx::{Connection as _, Encode, MySql, Type};
 
-use crate::fixtures::{ACCOUNT, resource, rules, sequencer, token};
+use crate::fixtures::{ACCOUNT, Judged as _, resource, rules, sequencer, stale};
 use crate::sql::{
     database::{Database, TestDialect},
     on_each_database,
@@ -22,13 +22,6 @@ on_each_database!(
     a_busy_database_is_an_error_that_may_be_retried,
 );
 
-fn stale(presented: u64, required: u64) -> WriteOutcome {
-    WriteOutcome::Stale {
-        presented: token(presented),
-        required: token(required),
-    }
-}
-
 fn write<DB: TestDialect>(accounts: &GuardedTable<DB>, value: u64) -> RowWrite<'_, DB> {
     accounts.write(&resource(ACCOUNT), &sequencer(value))
 }
@@ -40,8 +33,11 @@ async fn an_update_of_a_missing_row_is_not_taken_for_stale<DB: TestDialect>(
     let missing = write(&accounts, 5)
         .key(DB::number(2))
         .set("balance", DB::number(1));
-    let outcome = missing.update(&mut connection).await.unwrap();
-    assert_eq!(outcome, WriteOutcome::NoSuchRow);
+    let outcome = missing.update(&mut connection).await;
+    assert!(
+        matches!(outcome, Err(SqlError::NoSuchRow { .. })),
+        "{outcome:?}"
+    );
     assert_eq!(database.account(2).await, None);
 }
 
@@ -53,13 +49,13 @@ async fn an_upsert_makes_the_row_with_its_mark_and_then_guards_it<DB: TestDialec
         let write = write(&accounts, value)
             .key(DB::number(2))
             .set("balance", DB::number(balance));
-        write.upsert(&mut connection).await.unwrap()
+        write.upsert(&mut connection).await.verdict()
     };
-    assert_eq!(upsert(5, 50).await, WriteOutcome::Written);
+    assert_eq!(upsert(5, 50).await, Ok(()));
     assert_eq!(database.account(2).await, Some((50, 5)));
     assert_eq!(upsert(4, 40).await, stale(4, 5));
-    assert_eq!(upsert(5, 51).await, WriteOutcome::Written);
-    assert_eq!(upsert(6, 60).await, WriteOutcome::Written);
+    assert_eq!(upsert(5, 51).await, Ok(()));
+    assert_eq!(upsert(6, 60).await, Ok(()));
     assert_eq!(database.account(2).await, Some((60, 6)));
     assert_eq!(
         database.account(1).await,
@@ -78,14 +74,14 @@ async fn in_the_callers_transaction_nothing_is_kept_until_it_commits<DB: TestDia
         .set("balance", DB::number(9))
         .update(&mut tx)
         .await;
-    assert_eq!(outcome.unwrap(), WriteOutcome::Written);
+    assert_eq!(outcome.verdict(), Ok(()));
     let outcome = write(&accounts, 8)
         .key(DB::number(1))
         .set("balance", DB::number(8))
         .update(&mut tx)
         .await;
     assert_eq!(
-        outcome.unwrap(),
+        outcome.verdict(),
         stale(8, 9),
         "the transaction sees its own mark"
     );
@@ -102,7 +98,7 @@ async fn in_the_callers_transaction_nothing_is_kept_until_it_commits<DB: TestDia
         .set("balance", DB::number(3))
         .update(&mut tx)
         .await;
-    assert_eq!(outcome.unwrap(), WriteOutcome::Written);
+    assert_eq!(outcome.verdict(), Ok(()));
     tx.commit().await.unwrap();
     assert_eq!(database.account(1).await, Some((3, 3)));
 }
@@ -117,14 +113,14 @@ async fn a_custom_statement_is_explained<DB: TestDialect>(database: Database<DB>
         );
         let met = DB::count(&mut tx, &add).await.unwrap();
         let row = write(&accounts, value).key(DB::number(id));
-        let outcome = row.explain(met, &mut tx).await.unwrap();
+        let outcome = row.explain(met, &mut tx).await;
         tx.commit().await.unwrap();
         outcome
     };
-    assert_eq!(add(1, 5).await, WriteOutcome::Written);
-    assert_eq!(add(1, 4).await, stale(4, 5));
-    assert_eq!(add(2, 5).await, WriteOutcome::NoSuchRow);
-    assert_eq!(add(1, 5).await, WriteOutcome::Written);
+    assert_eq!(add(1, 5).await.verdict(), Ok(()));
+    assert_eq!(add(1, 4).await.verdict(), stale(4, 5));
+    assert!(matches!(add(2, 5).await, Err(SqlError::NoSuchRow { .. })));
+    assert_eq!(add(1, 5).await.verdict(), Ok(()));
     assert_eq!(database.account(1).await, Some((20, 5)));
 }
 
@@ -144,8 +140,8 @@ async fn a_key_of_several_columns_names_one_row<DB: TestDialect>(database: Datab
             .key(DB::text(shop))
             .key(DB::text("nails"))
             .set("amount", DB::number(amount));
-        let outcome = write.upsert(&mut connection).await.unwrap();
-        assert_eq!(outcome, WriteOutcome::Written);
+        let outcome = write.upsert(&mut connection).await.verdict();
+        assert_eq!(outcome, Ok(()));
     }
     let amounts = "SELECT amount FROM stock ORDER BY shop";
     let amounts = DB::numbers(&mut connection, amounts).await.unwrap();
@@ -154,7 +150,7 @@ async fn a_key_of_several_columns_names_one_row<DB: TestDialect>(database: Datab
         .key(DB::text("north"))
         .key(DB::text("nails"))
         .set("amount", DB::number(0));
-    let outcome = late.update(&mut connection).await.unwrap();
+    let outcome = late.update(&mut connection).await.verdict();
     assert_eq!(outcome, stale(4, 5));
 }
 
@@ -172,10 +168,10 @@ async fn values_are_bound_and_never_read_as_sql<DB: TestDialect>(database: Datab
         let write = write(&notes, value).key(DB::text(nasty));
         write.set("body", DB::text(nasty))
     };
-    let outcome = write(5).upsert(&mut connection).await.unwrap();
-    assert_eq!(outcome, WriteOutcome::Written);
-    let outcome = write(6).update(&mut connection).await.unwrap();
-    assert_eq!(outcome, WriteOutcome::Written);
+    let outcome = write(5).upsert(&mut connection).await.verdict();
+    assert_eq!(outcome, Ok(()));
+    let outcome = write(6).update(&mut connection).await.verdict();
+    assert_eq!(outcome, Ok(()));
     let stored = "SELECT t FROM notes WHERE id = body";
     let stored = DB::numbers(&mut connection, stored).await.unwrap();
     assert_eq!(stored, [[6]]);
@@ -269,8 +265,8 @@ where
     let stored = "SELECT t FROM slots";
     let none = DB::numbers(&mut connection, stored).await.unwrap();
     assert!(none.is_empty(), "{none:?}");
-    let outcome = keyed(Some(1)).upsert(&mut connection).await.unwrap();
-    assert_eq!(outcome, WriteOutcome::Written);
+    let outcome = keyed(Some(1)).upsert(&mut connection).await.verdict();
+    assert_eq!(outcome, Ok(()));
 }
 
 async fn a_busy_database_is_an_error_that_may_be_retried<DB: TestDialect>(database: Database<DB>) {
@@ -292,7 +288,7 @@ async fn a_busy_database_is_an_error_that_may_be_retried<DB: TestDialect>(databa
         .set("balance", DB::number(1))
         .update(&mut connection)
         .await;
-    assert_eq!(outcome.unwrap(), WriteOutcome::Written);
+    assert_eq!(outcome.verdict(), Ok(()));
 }
 
 /// MariaDB's own client counts changed rows, and reports 0 for a row that is written with the same values
@@ -330,9 +326,9 @@ async fn no_rows_of_a_client_that_counts_changed_ones_are_not_taken_for_stale() 
             .parse()
             .unwrap();
         let row = write(&accounts, value).key(1_i64);
-        (count, row.explain(count, &mut connection).await.unwrap())
+        (count, row.explain(count, &mut connection).await.verdict())
     };
-    assert_eq!(by_the_client(7).await, (1, WriteOutcome::Written));
-    assert_eq!(by_the_client(7).await, (0, WriteOutcome::Written));
+    assert_eq!(by_the_client(7).await, (1, Ok(())));
+    assert_eq!(by_the_client(7).await, (0, Ok(())));
     assert_eq!(by_the_client(6).await, (0, stale(6, 7)));
 }

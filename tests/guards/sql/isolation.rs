@@ -2,11 +2,16 @@
 
 use std::sync::Arc;
 
-use fencepost_guards::sql::{GuardTable, SqlError, WriteOutcome};
+use fencepost_guards::{
+    Refusal,
+    sql::{GuardTable, SqlError},
+};
 use sqlx::Connection as _;
 use tokio::sync::Barrier;
 
-use crate::fixtures::{ACCOUNT, resource, rules, sequencer, sequencer_for};
+use crate::fixtures::{
+    ACCOUNT, Judged as _, resource, rules, sequencer, sequencer_for, verdict_or_failure,
+};
 
 use super::{
     database::{Database, TestDialect},
@@ -131,19 +136,19 @@ async fn a_write_that_waited_for_a_newer_one_is_refused<DB: TestDialect>(databas
         let mut tx = DB::begin(&mut newer, DB::USUAL).await.unwrap();
         let write = accounts.write(&resource(ACCOUNT), &sequencer(value));
         let write = write.key(DB::number(1)).set("balance", DB::number(1));
-        assert_eq!(write.update(&mut tx).await.unwrap(), WriteOutcome::Written);
+        assert_eq!(write.update(&mut tx).await.verdict(), Ok(()));
         let raced = accounts.clone();
         let waiting = tokio::spawn(async move {
             let mut tx = DB::begin(&mut late, level).await?;
             let write = raced.write(&resource(ACCOUNT), &sequencer(value - 1));
             let write = write.key(DB::number(1)).set("balance", DB::number(0));
-            let outcome = write.update(&mut tx).await;
+            let outcome = verdict_or_failure(write.update(&mut tx).await);
             tx.commit().await?;
             outcome
         });
         tx.commit().await.unwrap();
         match waiting.await.unwrap() {
-            Ok(outcome) => assert!(matches!(outcome, WriteOutcome::Stale { .. }), "{outcome:?}"),
+            Ok(outcome) => assert!(matches!(outcome, Err(Refusal::Stale { .. })), "{outcome:?}"),
             Err(error) => assert!(error.may_retry(), "{level}: {error}"),
         }
         let mark = i64::try_from(value).unwrap();

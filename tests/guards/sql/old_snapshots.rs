@@ -2,14 +2,14 @@
 //! a MariaDB that refuses such a snapshot itself, and on one where the guard must detect it.
 
 use fencepost_guards::{
-    EqualTokens, Foreign, Verdict,
+    EqualTokens, Foreign, Refusal,
     enforcement::{Dialect, GuardTableScript},
     sql::{GuardTable, SqlError},
 };
 use fencepost_testing::waiting::{TIMEOUT, eventually};
 use sqlx::{Connection as _, MySql, MySqlConnection};
 
-use crate::fixtures::{ACCOUNT, fence_and_commit, rules, sequencer, sequencer_for};
+use crate::fixtures::{ACCOUNT, Verdict, fence_and_commit, rules, sequencer, sequencer_for};
 
 use super::{
     database::{Database, TestDialect as _},
@@ -35,6 +35,7 @@ on_both_servers!(
     an_old_snapshot_that_waits_for_the_mark_is_refused,
     a_transaction_that_waits_before_its_first_read_is_admitted,
     a_read_only_transaction_is_refused_by_the_database,
+    an_outer_transaction_that_the_server_has_ended_cannot_commit,
     each_token_passes_once_where_that_is_the_rule,
     a_mark_of_another_issuer_is_not_compared,
     a_client_that_raises_in_steps_detects_the_guards_admissions,
@@ -108,7 +109,7 @@ async fn an_old_snapshot_is_refused_at_any_session_setting(database: Database<My
         let verdict = fence_and_commit(&guard, tx, &sequencer(value))
             .await
             .unwrap();
-        assert!(matches!(verdict, Verdict::Stale { .. }), "{verdict:?}");
+        assert!(matches!(verdict, Err(Refusal::Stale { .. })), "{verdict:?}");
         write_under_grant(&guard, &mut slow, value + 3)
             .await
             .unwrap();
@@ -154,7 +155,7 @@ async fn a_transaction_that_waits_before_its_first_read_is_admitted(database: Da
         let mut slow = database.connect().await;
         set(&mut slow, setting).await;
         let waited = waits_for_the_mark(&database, &guard, slow, value, false).await;
-        assert_eq!(waited.unwrap(), Verdict::Admitted);
+        assert_eq!(waited.unwrap(), Ok(()));
     }
 }
 
@@ -222,7 +223,7 @@ async fn each_token_passes_once_where_that_is_the_rule(database: Database<MySql>
             let verdict = fence_and_commit(&guard, tx, &sequencer(late))
                 .await
                 .unwrap();
-            assert!(matches!(verdict, Verdict::Stale { .. }), "{verdict:?}");
+            assert!(matches!(verdict, Err(Refusal::Stale { .. })), "{verdict:?}");
         }
     }
 }
@@ -237,7 +238,7 @@ async fn a_mark_of_another_issuer_is_not_compared(database: Database<MySql>) {
     let tx = connection.begin().await.unwrap();
     let verdict = fence_and_commit(&guard, tx, &sequencer(9)).await.unwrap();
     assert!(
-        matches!(verdict, Verdict::Foreign(Foreign::Issuer { .. })),
+        matches!(verdict, Err(Refusal::Foreign(Foreign::Issuer { .. }))),
         "{verdict:?}"
     );
     let sql = "SELECT token FROM fencing_marks";
@@ -350,5 +351,36 @@ async fn marks_are_raised_in_steps_only_if_the_server_has_no_snapshot_check() {
             assert_eq!(admissions.unwrap(), [[in_steps]]);
             tx.commit().await.unwrap();
         }
+    }
+}
+
+/// The server answers an old snapshot by rolling back the outer transaction, too.
+async fn an_outer_transaction_that_the_server_has_ended_cannot_commit(database: Database<MySql>) {
+    let guard = database.marks(rules()).await;
+    let (mut slow, mut quick) = (database.connect().await, database.connect().await);
+    set(&mut slow, "ON").await;
+    let insert = "INSERT INTO accounts (id, balance) VALUES (2, 0)";
+    for (value, later_writes) in [(5, 0), (7, 3)] {
+        let mut outer = MySql::begin(&mut slow, "REPEATABLE READ").await.unwrap();
+        MySql::run(&mut outer, insert).await.unwrap();
+        MySql::numbers(&mut outer, BALANCE).await.unwrap();
+        write_under_grant(&guard, &mut quick, value).await.unwrap();
+        let nested = outer.begin().await.unwrap();
+        let error = guard
+            .fenced(nested, &sequencer(value + 1))
+            .await
+            .unwrap_err();
+        assert!(matches!(error, SqlError::Isolation { .. }), "{error}");
+        for _ in 0..later_writes {
+            MySql::run(&mut outer, insert).await.unwrap_err();
+        }
+        match later_writes {
+            0 => assert!(outer.commit().await.is_err()),
+            _ => outer.rollback().await.unwrap(),
+        }
+        write_under_grant(&guard, &mut slow, value + 1)
+            .await
+            .unwrap();
+        assert_eq!(database.account(2).await, None);
     }
 }

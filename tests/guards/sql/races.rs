@@ -8,11 +8,13 @@ use std::sync::{
 };
 
 use fencepost_guards::{
-    Guard as _, Refusal, Verdict,
-    sql::{GuardTable, GuardedTable, SqlError, SqlGuard, WriteOutcome},
+    Guard as _, Refusal,
+    sql::{GuardTable, GuardedTable, SqlError, SqlGuard},
 };
 
-use crate::fixtures::{ACCOUNT, resource, rules, sequencer, sequencer_for, token};
+use crate::fixtures::{
+    ACCOUNT, Judged as _, resource, rules, sequencer, sequencer_for, token, verdict_or_failure,
+};
 
 use super::{
     database::{Database, TestDialect},
@@ -166,17 +168,17 @@ impl<DB: TestDialect> Writer<DB> {
         if let Some(version) = version {
             write = write.expect_version("version", version);
         }
-        match write.update(connection).await? {
-            WriteOutcome::Written => Ok(Some(true)),
-            WriteOutcome::Stale { required, .. } => {
+        match write.update(connection).await {
+            Ok(()) => Ok(Some(true)),
+            Err(SqlError::Refused(Refusal::Stale { required, .. })) => {
                 assert!(
                     token(value) < required,
                     "{value} was refused for {required}"
                 );
                 Ok(Some(false))
             }
-            WriteOutcome::VersionConflict { .. } => Ok(None),
-            other => panic!("{other:?}"),
+            Err(SqlError::VersionConflict { .. }) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 }
@@ -270,13 +272,13 @@ async fn racing_connections_make_a_row_once<DB: TestDialect>(database: Database<
                 let write = accounts.write(&resource(ACCOUNT), &sequencer(value));
                 let balance = DB::number(i64::try_from(value).unwrap());
                 let write = write.key(DB::number(id)).set("balance", balance);
-                (value, write.upsert(&mut connection).await.unwrap())
+                (value, write.upsert(&mut connection).await.verdict())
             });
         }
         let highest = i64::try_from(WRITERS).unwrap();
         for (value, outcome) in writers.join_all().await {
-            let late = matches!(outcome, WriteOutcome::Stale { .. });
-            assert!(outcome == WriteOutcome::Written || late, "{outcome:?}");
+            let late = matches!(outcome, Err(Refusal::Stale { .. }));
+            assert!(outcome.is_ok() || late, "{outcome:?}");
             assert!(
                 !(late && value == WRITERS),
                 "the highest token is never late"
@@ -301,7 +303,7 @@ async fn racing_transactions_make_a_row_once<DB: TestDialect>(database: Database
                     let write = write
                         .key(DB::number(id))
                         .set("balance", DB::number(balance));
-                    let outcome = write.upsert(&mut tx).await?;
+                    let outcome = verdict_or_failure(write.upsert(&mut tx).await)?;
                     tx.commit().await?;
                     Ok::<_, SqlError>(outcome)
                 };
@@ -314,11 +316,8 @@ async fn racing_transactions_make_a_row_once<DB: TestDialect>(database: Database
             });
         }
         for (value, outcome) in writers.join_all().await {
-            let late = matches!(outcome, WriteOutcome::Stale { .. });
-            assert!(
-                outcome == WriteOutcome::Written || late,
-                "{level}: {outcome:?}"
-            );
+            let late = matches!(outcome, Err(Refusal::Stale { .. }));
+            assert!(outcome.is_ok() || late, "{level}: {outcome:?}");
             assert!(
                 !(late && value == WRITERS),
                 "{level}: the highest token is never late"
@@ -346,8 +345,8 @@ async fn first_admissions_do_not_get_in_each_others_way<DB: TestDialect>(databas
             holders.spawn(async move { guard.admit(&sequencer).await });
         }
         for verdict in holders.join_all().await {
-            let verdict = verdict.unwrap_or_else(|error| panic!("{error}"));
-            assert!(!matches!(verdict, Verdict::Foreign(_)), "{verdict:?}");
+            let verdict = verdict.verdict();
+            assert!(!matches!(verdict, Err(Refusal::Foreign(_))), "{verdict:?}");
         }
         for n in 0..3 {
             let mark = guard

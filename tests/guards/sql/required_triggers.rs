@@ -1,17 +1,20 @@
 //! A write to a token column requires the triggers that keep an ORM from lowering the mark.
 
 use fencepost_guards::{
-    enforcement::{Enforcement, Script},
-    sql::{GuardedTable, SqlError, WriteOutcome},
+    Refusal,
+    enforcement::{Deletes, Enforcement, Script},
+    sql::{GuardedTable, SqlError},
 };
+use sqlx::Connection as _;
 
-use crate::fixtures::{ACCOUNT, resource, rules, sequencer};
+use crate::fixtures::{ACCOUNT, Judged as _, resource, rules, sequencer, stale};
 
 use super::database::{Database, TestDialect};
 
 mod sqlite {
     crate::sql::on_database!(a_table_without_triggers_is_not_written, Sqlite, new);
     crate::sql::on_database!(with_triggers_an_old_mark_cannot_return, Sqlite, new);
+    crate::sql::on_database!(a_refused_insert_loses_no_other_write, Sqlite, new);
     crate::sql::on_database!(a_renamed_table_keeps_its_triggers, Sqlite, new);
     crate::sql::on_database!(the_error_has_the_options_of_the_table, Sqlite, new);
 }
@@ -20,6 +23,7 @@ mod sqlite {
 mod postgres {
     crate::sql::on_database!(a_table_without_triggers_is_not_written, Postgres, new);
     crate::sql::on_database!(with_triggers_an_old_mark_cannot_return, Postgres, new);
+    crate::sql::on_database!(a_refused_insert_loses_no_other_write, Postgres, new);
     crate::sql::on_database!(a_renamed_table_keeps_its_triggers, Postgres, new);
     crate::sql::on_database!(only_enabled_triggers_of_this_table_count, Postgres, new);
 }
@@ -27,6 +31,12 @@ mod postgres {
 #[cfg(feature = "system")]
 mod mysql {
     crate::sql::on_database!(with_triggers_an_old_mark_cannot_return, MySql, new);
+    crate::sql::on_database!(a_refused_insert_loses_no_other_write, MySql, new);
+    crate::sql::on_database!(
+        a_table_that_is_opened_without_triggers_is_not_written,
+        MySql,
+        new
+    );
 }
 
 fn triggers<DB: TestDialect>(table: &str) -> Script {
@@ -45,7 +55,7 @@ async fn write_each_way<DB: TestDialect>(
     database: &Database<DB>,
     table: &GuardedTable<DB>,
     token: u64,
-) -> [Result<WriteOutcome, SqlError>; 3] {
+) -> [Result<(), SqlError>; 3] {
     let mut connection = database.connect().await;
     let write = |id| {
         let write = table.write(&resource(ACCOUNT), &sequencer(token));
@@ -60,7 +70,7 @@ async fn write_each_way<DB: TestDialect>(
 
 async fn assert_written<DB: TestDialect>(database: &Database<DB>, table: &GuardedTable<DB>) {
     for outcome in write_each_way(database, table, 7).await {
-        assert_eq!(outcome.unwrap(), WriteOutcome::Written);
+        assert_eq!(outcome.verdict(), Ok(()));
     }
 }
 
@@ -88,6 +98,43 @@ async fn a_table_without_triggers_is_not_written<DB: TestDialect>(database: Data
     assert_refused(&database, &accounts).await;
 }
 
+#[cfg(feature = "system")]
+async fn a_table_that_is_opened_without_triggers_is_not_written(database: Database<sqlx::MySql>) {
+    let accounts = open(&database, "accounts").await;
+    assert_refused(&database, &accounts).await;
+    assert_eq!(database.account(1).await, Some((0, 0)));
+    assert_eq!(database.account(2).await, None);
+    assert_written(&database, &accounts.unmapped_column()).await;
+
+    database.apply(&triggers::<sqlx::MySql>("accounts")).await;
+    assert_written(&database, &open(&database, "accounts").await).await;
+    database.run("ALTER TABLE accounts RENAME TO wallets").await;
+    assert_written(&database, &open(&database, "wallets").await).await;
+}
+
+/// A trigger refuses this write with an error, after which PostgreSQL would turn the commit into a rollback.
+async fn a_refused_insert_loses_no_other_write<DB: TestDialect>(database: Database<DB>) {
+    let plan = Enforcement::of_table(DB::DIALECT, "accounts").unwrap();
+    database
+        .apply(&plan.deletes(Deletes::KeepMark).apply().unwrap())
+        .await;
+    let accounts = open(&database, "accounts").await;
+    assert_written(&database, &accounts).await;
+    database.run("DELETE FROM accounts WHERE id = 2").await;
+
+    let write = |id| {
+        let write = accounts.write(&resource(ACCOUNT), &sequencer(6));
+        write.key(DB::number(id)).set("balance", DB::number(id))
+    };
+    let mut connection = database.connect().await;
+    let mut tx = connection.begin().await.unwrap();
+    write(3).upsert(&mut tx).await.unwrap();
+    assert_eq!(write(2).upsert(&mut tx).await.verdict(), stale(6, 7));
+    tx.commit().await.unwrap();
+    assert_eq!(database.account(2).await, None);
+    assert_eq!(database.account(3).await, Some((3, 6)));
+}
+
 async fn with_triggers_an_old_mark_cannot_return<DB: TestDialect>(database: Database<DB>) {
     database.apply(&triggers::<DB>("accounts")).await;
     let accounts = open(&database, "accounts").await;
@@ -98,7 +145,7 @@ async fn with_triggers_an_old_mark_cannot_return<DB: TestDialect>(database: Data
         .unwrap_err();
     for outcome in write_each_way(&database, &accounts, 6).await {
         assert!(
-            matches!(outcome, Ok(WriteOutcome::Stale { .. })),
+            matches!(outcome, Err(SqlError::Refused(Refusal::Stale { .. }))),
             "{outcome:?}"
         );
     }

@@ -1,10 +1,10 @@
 //! Tables that would silently admit a stale write, or block every write. Opening them fails, with the reason
 //! and the remedy.
 
-use fencepost_guards::sql::{GuardTable, GuardedTable, SqlError, WriteOutcome};
+use fencepost_guards::sql::{GuardTable, GuardedTable, SqlError};
 use sqlx::{Executor as _, MySql, Postgres, Sqlite};
 
-use crate::fixtures::{ACCOUNT, resource, rules, sequencer};
+use crate::fixtures::{ACCOUNT, Judged as _, resource, rules, sequencer};
 
 use super::{
     database::{Database, TestDialect},
@@ -349,8 +349,8 @@ async fn a_table_stays_the_one_that_was_opened_whatever_the_search_path() {
     connection.execute(elsewhere).await.unwrap();
     let write = accounts.write(&resource(ACCOUNT), &sequencer(5));
     let write = write.key(1_i64).set("balance", 5_i64);
-    let outcome = write.update(&mut connection).await.unwrap();
-    assert_eq!(outcome, WriteOutcome::Written);
+    let outcome = write.update(&mut connection).await.verdict();
+    assert_eq!(outcome, Ok(()));
     assert_eq!(database.account(1).await, Some((5, 5)));
 
     // Opened on that connection, it is the other table. Both can be named.
@@ -362,8 +362,11 @@ async fn a_table_stays_the_one_that_was_opened_whatever_the_search_path() {
             .unmapped_column();
     let write = other.write(&resource(ACCOUNT), &sequencer(5));
     let write = write.key(1_i64).set("balance", 5_i64);
-    let outcome = write.update(&mut connection).await.unwrap();
-    assert_eq!(outcome, WriteOutcome::NoSuchRow);
+    let outcome = write.update(&mut connection).await;
+    assert!(
+        matches!(outcome, Err(SqlError::NoSuchRow { .. })),
+        "{outcome:?}"
+    );
     let named = "public.accounts";
     GuardedTable::<Postgres>::open(&mut connection, named, &["id"], "fencing_token", rules())
         .await
@@ -409,7 +412,7 @@ async fn a_row_that_meets_anothers_unique_key_in_mysql_is_an_error_and_overwrite
              INSERT INTO people VALUES (1, 'a@example.org', 0)",
         )
         .await;
-    let people = open(&database, "people").await.unwrap();
+    let people = open(&database, "people").await.unwrap().unmapped_column();
     let mut connection = database.connect().await;
     let write = people.write(&resource(ACCOUNT), &sequencer(5));
     let write = write.key(2_i64).set("email", "a@example.org");
@@ -450,6 +453,6 @@ async fn a_trigger_that_swallows_the_write_is_not_reported_as_stale() {
     };
     let error = write(-1).update(&mut connection).await.unwrap_err();
     assert!(error.to_string().contains("trigger"), "{error}");
-    let outcome = write(1).update(&mut connection).await.unwrap();
-    assert_eq!(outcome, WriteOutcome::Written);
+    let outcome = write(1).update(&mut connection).await.verdict();
+    assert_eq!(outcome, Ok(()));
 }

@@ -1,8 +1,11 @@
 //! Token and version are checked in one statement, and the result says which of the two refused.
 
-use fencepost_guards::sql::{RowWrite, SqlError, WriteOutcome};
+use fencepost_guards::{
+    Refusal,
+    sql::{RowWrite, SqlError},
+};
 
-use crate::fixtures::{ACCOUNT, resource, rules, sequencer, token};
+use crate::fixtures::{ACCOUNT, Judged as _, resource, rules, sequencer, stale};
 
 use super::{
     database::{Database, TestDialect},
@@ -17,6 +20,14 @@ on_each_database!(
 
 const VERSION: &str = "SELECT balance, version, fencing_token FROM accounts WHERE id = 1";
 
+/// Returns the expected and the found version.
+fn conflict(written: Result<(), SqlError>) -> (i64, i64) {
+    match written {
+        Err(SqlError::VersionConflict { expected, found }) => (expected, found),
+        other => panic!("{other:?}"),
+    }
+}
+
 async fn a_write_tells_a_stale_token_from_a_version_conflict<DB: TestDialect>(
     database: Database<DB>,
 ) {
@@ -26,28 +37,34 @@ async fn a_write_tells_a_stale_token_from_a_version_conflict<DB: TestDialect>(
         let balance = DB::number(i64::try_from(value).unwrap());
         let write = write.key(DB::number(id)).set("balance", balance);
         let write = write.expect_version("version", version);
-        write.update(&mut connection).await.unwrap()
+        write.update(&mut connection).await
     };
-    let conflict = |expected, found| WriteOutcome::VersionConflict { expected, found };
-    let stale = WriteOutcome::Stale {
-        presented: token(6),
-        required: token(7),
-    };
-    assert_eq!(write(1, 7, 0).await, WriteOutcome::Written);
+    assert_eq!(write(1, 7, 0).await.verdict(), Ok(()));
     assert_eq!(
-        write(1, 7, 0).await,
-        conflict(0, 1),
+        conflict(write(1, 7, 0).await),
+        (0, 1),
         "one lease, two writers"
     );
     assert_eq!(
-        write(1, 8, 2).await,
-        conflict(2, 1),
+        conflict(write(1, 8, 2).await),
+        (2, 1),
         "a version of the future"
     );
-    assert_eq!(write(1, 6, 1).await, stale, "the right version is no token");
-    assert_eq!(write(1, 6, 0).await, stale, "the token is checked first");
-    assert_eq!(write(1, 7, 1).await, WriteOutcome::Written);
-    assert_eq!(write(2, 7, 1).await, WriteOutcome::NoSuchRow);
+    assert_eq!(
+        write(1, 6, 1).await.verdict(),
+        stale(6, 7),
+        "the right version is no token"
+    );
+    assert_eq!(
+        write(1, 6, 0).await.verdict(),
+        stale(6, 7),
+        "the token is checked first"
+    );
+    assert_eq!(write(1, 7, 1).await.verdict(), Ok(()));
+    assert!(matches!(
+        write(2, 7, 1).await,
+        Err(SqlError::NoSuchRow { .. })
+    ));
     let row = DB::numbers(&mut connection, VERSION).await.unwrap();
     assert_eq!(row, [[7, 2, 7]]);
 }
@@ -64,18 +81,17 @@ async fn a_custom_statement_with_a_version_is_explained<DB: TestDialect>(databas
         let met = DB::count(&mut tx, &add).await.unwrap();
         let row = accounts.write(&resource(ACCOUNT), &sequencer(value));
         let row = row.key(DB::number(1)).expect_version("version", version);
-        let outcome = row.explain(met, &mut tx).await.unwrap();
+        let outcome = row.explain(met, &mut tx).await;
         tx.commit().await.unwrap();
         outcome
     };
-    assert_eq!(add(5, 0).await, WriteOutcome::Written);
-    let conflict = WriteOutcome::VersionConflict {
-        expected: 0,
-        found: 1,
-    };
-    assert_eq!(add(5, 0).await, conflict);
-    assert!(matches!(add(4, 0).await, WriteOutcome::Stale { .. }));
-    assert_eq!(add(5, 1).await, WriteOutcome::Written);
+    assert_eq!(add(5, 0).await.verdict(), Ok(()));
+    assert_eq!(conflict(add(5, 0).await), (0, 1));
+    assert!(matches!(
+        add(4, 0).await.verdict(),
+        Err(Refusal::Stale { .. })
+    ));
+    assert_eq!(add(5, 1).await.verdict(), Ok(()));
     let row = DB::numbers(&mut connection, VERSION).await.unwrap();
     assert_eq!(row, [[20, 2, 5]]);
 }

@@ -3,11 +3,11 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fencepost_guards::{
-    Rules,
+    Refusal, Rules,
     sequencer::Sequencer,
     sql::{GuardTable, SqlError},
     unfenced::{
-        Answer, Call, CallError, CallOutcome, Calls, IdempotencyKey, Operation, OutgoingCall,
+        Answer, Call, CallError, CallProgress, Calls, IdempotencyKey, Operation, OutgoingCall,
         RecordOutcome, ServiceOptions,
     },
 };
@@ -62,14 +62,9 @@ impl<DB: TestDialect> Fixture<DB> {
         operation: &Operation,
         request: &str,
     ) -> Result<RecordOutcome, CallError> {
-        let mut tx = self.pool.begin().await.unwrap();
-        let recorded = self
-            .calls
-            .record(&mut tx, by, operation, request, at(0))
-            .await?;
-        if matches!(recorded, RecordOutcome::New(_) | RecordOutcome::Existing(_)) {
-            tx.commit().await.unwrap();
-        }
+        let tx = self.pool.begin().await.unwrap();
+        let (tx, recorded) = self.calls.record(tx, by, operation, request, at(0)).await?;
+        tx.commit().await.unwrap();
         Ok(recorded)
     }
 
@@ -89,7 +84,7 @@ impl<DB: TestDialect> Fixture<DB> {
         key: &IdempotencyKey,
         now: SystemTime,
         answer: Answer,
-    ) -> CallOutcome {
+    ) -> CallProgress {
         let service = async |_| answer;
         self.calls
             .send(&self.pool, by, key, now, service)
@@ -104,7 +99,7 @@ impl<DB: TestDialect> Fixture<DB> {
         key: &IdempotencyKey,
         now: SystemTime,
         service: impl FnOnce(OutgoingCall) -> F,
-    ) -> Result<CallOutcome, CallError> {
+    ) -> Result<CallProgress, CallError> {
         self.calls.send(&self.pool, by, key, now, service).await
     }
 
@@ -114,12 +109,26 @@ impl<DB: TestDialect> Fixture<DB> {
         by: &Sequencer,
         key: &IdempotencyKey,
         now: SystemTime,
-    ) -> CallOutcome {
+    ) -> CallProgress {
         let service = async |out| panic!("{out:?} went out");
         self.calls
             .send(&self.pool, by, key, now, service)
             .await
             .unwrap()
+    }
+
+    /// Tries to send a call, and returns the guard's refusal.
+    pub(crate) async fn refused_send(
+        &self,
+        by: &Sequencer,
+        key: &IdempotencyKey,
+        now: SystemTime,
+    ) -> Refusal {
+        let service = async |out| panic!("{out:?} went out");
+        match self.send_to(by, key, now, service).await {
+            Err(CallError::Refused(refusal)) => refusal,
+            other => panic!("{other:?}"),
+        }
     }
 
     pub(crate) async fn find(&self, key: &IdempotencyKey) -> Option<Call> {

@@ -17,12 +17,13 @@ async fn open_calls_come_page_by_page_oldest_first<DB: TestDialect>(database: Da
     let mut connection = fixture.pool.acquire().await.unwrap();
     // Two at each time, so that a page may end between them.
     for n in 0..10_u64 {
-        let mut tx = fixture.pool.begin().await.unwrap();
+        let tx = fixture.pool.begin().await.unwrap();
         let by = sequencer_for("bank", &format!("account/{}", 9 - n), 7);
         let recorded = fixture
             .calls
-            .record(&mut tx, &by, &Operation::Only, "5 EUR", at(n / 2));
-        assert!(matches!(recorded.await.unwrap(), RecordOutcome::New(_)));
+            .record(tx, &by, &Operation::Only, "5 EUR", at(n / 2));
+        let (tx, recorded) = recorded.await.unwrap();
+        assert!(matches!(recorded, RecordOutcome::New(_)));
         tx.commit().await.unwrap();
     }
     let settled = sequencer_for("bank", "account/5", 7);
@@ -47,7 +48,7 @@ async fn open_calls_come_page_by_page_oldest_first<DB: TestDialect>(database: Da
             None => break,
         }
     }
-    let wanted = [8, 9, 6, 7, 4, 2, 3, 0, 1].map(|n| format!("account/{n}:7"));
+    let wanted = [8, 9, 6, 7, 4, 2, 3, 0, 1].map(|n| format!("bank@account/{n}:7"));
     assert_eq!(keys, wanted);
 }
 

@@ -1,8 +1,9 @@
 //! Names that databases often treat as equal.
 
 use fencepost_guards::{
+    Refusal,
     sequencer::Sequencer,
-    unfenced::{Answer, CallOutcome, CallState, Operation, RecordOutcome},
+    unfenced::{Answer, CallError, CallProgress, CallState, Operation, RecordOutcome},
 };
 
 use crate::{
@@ -58,23 +59,20 @@ async fn one_call<DB: TestDialect>(
     let open = fixture
         .send(&call.sequencer, &call.key, at(1), Answer::Unknown)
         .await;
-    assert!(matches!(open, CallOutcome::Open(_)), "{open:?}");
-    let blocked = fixture
-        .record(newer, &Operation::Only, "1 EUR")
-        .await
-        .unwrap();
+    assert!(matches!(open, CallProgress::Open(_)), "{open:?}");
+    let blocked = fixture.record(newer, &Operation::Only, "1 EUR").await;
     assert!(
-        matches!(blocked, RecordOutcome::Unsettled(_)),
+        matches!(blocked, Err(CallError::Unsettled(_))),
         "{blocked:?}"
     );
     fixture.admit(newer).await;
     let stale = fixture
-        .send_nothing(&call.sequencer, &call.key, at(2))
+        .refused_send(&call.sequencer, &call.key, at(2))
         .await;
-    assert!(matches!(stale, CallOutcome::Refused(_)), "{stale:?}");
+    assert!(matches!(stale, Refusal::Stale { .. }), "{stale:?}");
     let answer = "bezahlt: 5 €, \0 '; --";
     let sent = fixture.send(newer, &call.key, at(2), done(answer)).await;
-    let CallOutcome::Settled(settled) = sent else {
+    let CallProgress::Settled(settled) = sent else {
         panic!("{sent:?}");
     };
     let kept = answer.replace('\0', "?");

@@ -1,8 +1,6 @@
 //! Purging deletes old settled calls, and none whose loss could repeat a call.
 
-use fencepost_guards::unfenced::{
-    Answer, CallError, CallOutcome, PURGE_MAX, RecordOutcome, ServiceOptions,
-};
+use fencepost_guards::unfenced::{Answer, CallError, CallProgress, PURGE_MAX, ServiceOptions};
 
 use crate::fixtures::{sequencer, sequencer_for};
 use crate::sql::{
@@ -57,12 +55,12 @@ async fn old_settled_calls_are_purged_and_open_ones_never<DB: TestDialect>(datab
     assert_eq!(fixture.purge(10).await, 0);
     // A purged call cannot be repeated, because its grant is refused.
     let again = fixture.record(&seven, &calls[0].operation, "5 EUR").await;
-    assert!(matches!(again, Ok(RecordOutcome::Refused(_))), "{again:?}");
+    assert!(matches!(again, Err(CallError::Refused(_))), "{again:?}");
     // The age of a call that is settled late counts from its first send.
     let sent = fixture
         .send(&sequencer(8), &calls[2].key, at(1), done("paid"))
         .await;
-    assert!(matches!(sent, CallOutcome::Settled(_)), "{sent:?}");
+    assert!(matches!(sent, CallProgress::Settled(_)), "{sent:?}");
     assert_eq!(fixture.purge(10).await, 1);
 }
 
@@ -85,7 +83,7 @@ async fn a_purge_is_bounded_and_two_at_once_share_the_work<DB: TestDialect>(
     let (one, other) = tokio::join!(fixture.purge(PURGE_MAX), fixture.purge(PURGE_MAX));
     assert_eq!(one + other, 14, "six of \"a\" at 8 stay");
     for n in 0..6 {
-        let key = format!("a:8:{n}").parse().unwrap();
+        let key = format!("bank@a:8:{n}").parse().unwrap();
         assert!(fixture.find(&key).await.is_some(), "{key}");
     }
 }

@@ -3,7 +3,10 @@
 
 use fencepost_guards::{
     EqualTokens, Refusal,
-    unfenced::{CallError, CallState, Operation, REQUEST_BYTES_MAX, RecordOutcome},
+    unfenced::{
+        Answer, CallError, CallProgress, CallState, Operation, OutgoingCall, REQUEST_BYTES_MAX,
+        RecordOutcome,
+    },
 };
 
 use crate::fixtures::{rules, sequencer, sequencer_for};
@@ -19,15 +22,13 @@ async fn a_record_commits_with_the_callers_writes_or_not_at_all<DB: TestDialect>
 ) {
     let fixture = Fixture::new(database, day()).await;
     let operation = Operation::Only;
-    let mut tx = fixture.pool.begin().await.unwrap();
+    let tx = fixture.pool.begin().await.unwrap();
     let seven = sequencer(7);
-    let recorded = fixture
-        .calls
-        .record(&mut tx, &seven, &operation, "5 EUR", at(0));
-    let RecordOutcome::New(call) = recorded.await.unwrap() else {
+    let recorded = fixture.calls.record(tx, &seven, &operation, "5 EUR", at(0));
+    let (tx, RecordOutcome::New(call)) = recorded.await.unwrap() else {
         panic!("not recorded");
     };
-    assert_eq!(call.key.as_str(), "account/1:7");
+    assert_eq!(call.key.as_str(), "bank@account/1:7");
     tx.rollback().await.unwrap();
     assert_eq!(fixture.find(&call.key).await, None);
     // The mark was rolled back, too: an older grant is not stale yet.
@@ -46,7 +47,7 @@ async fn the_same_call_is_recorded_once_and_another_never_vanishes_behind_it<DB:
 ) {
     let fixture = Fixture::new(database, day()).await;
     let call = fixture.recorded(&sequencer(7), "invoice 1").await;
-    assert_eq!(call.key.as_str(), "account/1:7:invoice%201");
+    assert_eq!(call.key.as_str(), "bank@account/1:7:invoice%201");
     let again = fixture
         .record(&sequencer(7), &call.operation, "5 EUR")
         .await;
@@ -97,11 +98,11 @@ async fn open_calls_of_an_earlier_grant_must_be_settled_first<DB: TestDialect>(
     let second = fixture.recorded(&sequencer(7), "invoice 2").await;
     let operation = Operation::named("invoice 3").unwrap();
     for left in [first, second] {
-        let blocked = fixture
-            .record(&sequencer(8), &operation, "7 EUR")
-            .await
-            .unwrap();
-        assert_eq!(blocked, RecordOutcome::Unsettled(left.clone()));
+        let blocked = fixture.record(&sequencer(8), &operation, "7 EUR").await;
+        assert!(
+            matches!(&blocked, Err(CallError::Unsettled(older)) if **older == left),
+            "{blocked:?}"
+        );
         let _ = fixture
             .send(&sequencer(8), &left.key, at(1), done("paid"))
             .await;
@@ -120,11 +121,8 @@ async fn a_stale_or_foreign_grant_records_nothing<DB: TestDialect>(database: Dat
         (sequencer(7), true),
         (sequencer_for("mint", "account/1", 99), false),
     ] {
-        let refused = fixture
-            .record(&by, &Operation::Only, "5 EUR")
-            .await
-            .unwrap();
-        let RecordOutcome::Refused(refusal) = refused else {
+        let refused = fixture.record(&by, &Operation::Only, "5 EUR").await;
+        let Err(CallError::Refused(refusal)) = refused else {
             panic!("{refused:?}");
         };
         assert_eq!(matches!(refusal, Refusal::Stale { .. }), wanted);
@@ -132,6 +130,59 @@ async fn a_stale_or_foreign_grant_records_nothing<DB: TestDialect>(database: Dat
     let mut connection = fixture.pool.acquire().await.unwrap();
     let open = fixture.calls.open_calls(&mut connection, None, 10).await;
     assert_eq!(open.unwrap(), []);
+}
+
+async fn a_refusal_rolls_the_callers_writes_back<DB: TestDialect>(database: Database<DB>) {
+    let mut other = database.connect().await;
+    let fixture = Fixture::new(database, day()).await;
+    fixture.admit(&sequencer(9)).await;
+    let mut tx = fixture.pool.begin().await.unwrap();
+    DB::run(&mut tx, "UPDATE accounts SET balance = 7")
+        .await
+        .unwrap();
+    let seven = sequencer(7);
+    let recorded = fixture
+        .calls
+        .record(tx, &seven, &Operation::Only, "5 EUR", at(0));
+    assert!(recorded.await.unwrap_err().refusal().is_some());
+    let balances = DB::numbers(&mut other, "SELECT balance FROM accounts").await;
+    assert_eq!(balances.unwrap(), [[0]]);
+}
+
+/// The rows are those that version 0.2.0 stores for a call that is pending, and for one without an answer.
+async fn a_call_with_a_key_without_the_issuer_keeps_it<DB: TestDialect>(database: Database<DB>) {
+    let fixture = Fixture::new(database, day()).await;
+    fixture.admit(&sequencer(7)).await;
+    let stored = "INSERT INTO payments VALUES
+        ('account/1:7:a', 'account/1', 'bank', 7, 'a', '5 EUR', 'pending', NULL, 0, 1000000000, NULL),
+        ('account/1:7:b', 'account/1', 'bank', 7, 'b', '5 EUR', 'unknown', NULL, 1, 1000000001, 1000000001)";
+    DB::run(&mut fixture.pool.acquire().await.unwrap(), stored)
+        .await
+        .unwrap();
+    let echo = async |out: OutgoingCall| Answer::Done(out.key.to_string());
+    let answer = |progress| match progress {
+        Ok(CallProgress::Settled(call)) => call.state,
+        other => panic!("{other:?}"),
+    };
+
+    // Its holder repeats the work.
+    let (seven, operation) = (sequencer(7), Operation::named("a").unwrap());
+    let again = fixture.record(&seven, &operation, "5 EUR").await;
+    let Ok(RecordOutcome::Existing(call)) = again else {
+        panic!("{again:?}");
+    };
+    let sent = fixture.send_to(&seven, &call.key, at(1), echo).await;
+    assert_eq!(answer(sent), CallState::Done("account/1:7:a".to_owned()));
+
+    // The next holder settles what is left.
+    let blocked = fixture.record(&sequencer(8), &operation, "5 EUR").await;
+    let Err(CallError::Unsettled(call)) = blocked else {
+        panic!("{blocked:?}");
+    };
+    let sent = fixture.send_to(&sequencer(8), &call.key, at(1), echo).await;
+    assert_eq!(answer(sent), CallState::Done("account/1:7:b".to_owned()));
+    let new = fixture.recorded(&sequencer(8), "a").await;
+    assert_eq!(new.key.as_str(), "bank@account/1:8:a");
 }
 
 async fn a_request_that_could_not_be_sent_again_exactly_is_refused<DB: TestDialect>(
@@ -190,5 +241,7 @@ on_each_database!(
     an_only_call_stays_the_only_one,
     open_calls_of_an_earlier_grant_must_be_settled_first,
     a_stale_or_foreign_grant_records_nothing,
+    a_refusal_rolls_the_callers_writes_back,
+    a_call_with_a_key_without_the_issuer_keeps_it,
     a_request_that_could_not_be_sent_again_exactly_is_refused,
 );

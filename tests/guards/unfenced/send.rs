@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fencepost_guards::{
     Refusal,
-    unfenced::{ANSWER_BYTES_MAX, Answer, CallError, CallOutcome, CallState, Operation},
+    unfenced::{ANSWER_BYTES_MAX, Answer, CallError, CallProgress, CallState, Operation},
 };
 use sqlx::{Connection as _, Executor as _};
 
@@ -33,14 +33,14 @@ async fn an_answer_is_kept_and_the_call_not_made_again<DB: TestDialect>(database
     ] {
         let call = fixture.recorded(&sequencer(7), operation).await;
         let sent = fixture.send(&sequencer(7), &call.key, at(1), answer).await;
-        let CallOutcome::Settled(settled) = sent else {
+        let CallProgress::Settled(settled) = sent else {
             panic!("{sent:?}");
         };
         assert_eq!((&settled.state, settled.attempts), (&state, 1));
         assert_eq!(settled.sent_at, Some(at(1)));
         assert_eq!(fixture.find(&call.key).await, Some(settled.clone()));
         let again = fixture.send_nothing(&sequencer(7), &call.key, at(2)).await;
-        assert_eq!(again, CallOutcome::Settled(settled));
+        assert_eq!(again, CallProgress::Settled(settled));
     }
 }
 
@@ -52,7 +52,7 @@ async fn a_call_without_an_answer_is_sent_again_with_the_same_key_and_request<DB
     let open = fixture
         .send(&sequencer(7), &call.key, at(1), Answer::Unknown)
         .await;
-    assert!(matches!(open, CallOutcome::Open(_)), "{open:?}");
+    assert!(matches!(open, CallProgress::Open(_)), "{open:?}");
     assert_eq!(
         fixture.find(&call.key).await.unwrap().state,
         CallState::Unknown
@@ -66,7 +66,7 @@ async fn a_call_without_an_answer_is_sent_again_with_the_same_key_and_request<DB
     let sent = fixture
         .send_to(&sequencer(8), &call.key, at(60), service)
         .await;
-    let CallOutcome::Settled(settled) = sent.unwrap() else {
+    let CallProgress::Settled(settled) = sent.unwrap() else {
         panic!("not settled");
     };
     assert_eq!((settled.attempts, settled.sent_at), (2, Some(at(1))));
@@ -81,7 +81,7 @@ async fn a_service_that_takes_too_long_leaves_the_call_unknown<DB: TestDialect>(
     let sent = fixture
         .send_to(&sequencer(7), &call.key, at(1), service)
         .await;
-    let CallOutcome::Open(open) = sent.unwrap() else {
+    let CallProgress::Open(open) = sent.unwrap() else {
         panic!("settled");
     };
     assert_eq!(open.state, CallState::Unknown);
@@ -91,11 +91,8 @@ async fn a_stale_holder_sends_nothing<DB: TestDialect>(database: Database<DB>) {
     let fixture = Fixture::new(database, day()).await;
     let call = fixture.recorded(&sequencer(7), "1").await;
     fixture.admit(&sequencer(9)).await;
-    let refused = fixture.send_nothing(&sequencer(7), &call.key, at(1)).await;
-    assert!(
-        matches!(refused, CallOutcome::Refused(Refusal::Stale { .. })),
-        "{refused:?}"
-    );
+    let refused = fixture.refused_send(&sequencer(7), &call.key, at(1)).await;
+    assert!(matches!(refused, Refusal::Stale { .. }), "{refused:?}");
     assert_eq!(
         fixture.find(&call.key).await.unwrap().state,
         CallState::Pending
@@ -111,8 +108,8 @@ async fn a_holder_that_becomes_stale_before_sending_leaves_the_call_pending() {
     let overtake = "CREATE TRIGGER overtake AFTER UPDATE ON payments WHEN new.state = 'unknown'
         BEGIN UPDATE fencing_marks SET token = 9; END";
     fixture.pool.execute(overtake).await.unwrap();
-    let refused = fixture.send_nothing(&sequencer(7), &call.key, at(1)).await;
-    assert!(matches!(refused, CallOutcome::Refused(_)), "{refused:?}");
+    let refused = fixture.refused_send(&sequencer(7), &call.key, at(1)).await;
+    assert!(matches!(refused, Refusal::Stale { .. }), "{refused:?}");
     assert_eq!(fixture.find(&call.key).await, Some(call));
 }
 
@@ -133,7 +130,7 @@ async fn a_newer_holder_is_not_admitted_while_a_call_is_under_way<DB: TestDialec
     let sent = fixture
         .send_to(&sequencer(7), &call.key, at(1), service)
         .await;
-    assert!(matches!(sent.unwrap(), CallOutcome::Settled(_)));
+    assert!(matches!(sent.unwrap(), CallProgress::Settled(_)));
     fixture.admit(&sequencer(9)).await;
 }
 
@@ -230,7 +227,7 @@ async fn any_answer_can_be_kept<DB: TestDialect>(database: Database<DB>) {
     let sent = fixture
         .send(&sequencer(7), &call.key, at(1), done(&answer))
         .await;
-    let CallOutcome::Settled(call) = sent else {
+    let CallProgress::Settled(call) = sent else {
         panic!("{sent:?}");
     };
     let CallState::Done(kept) = call.state else {

@@ -1,6 +1,6 @@
 //! Settling open calls: when a call may be sent again, and the alternatives.
 
-use fencepost_guards::unfenced::{Answer, CallOutcome, CallState, ServiceOptions};
+use fencepost_guards::unfenced::{Answer, CallError, CallProgress, CallState, ServiceOptions};
 
 use crate::fixtures::sequencer;
 use crate::sql::{
@@ -22,16 +22,16 @@ async fn beyond_the_retention_of_its_key_a_call_is_not_sent_again<DB: TestDialec
     let within = fixture
         .send(&sequencer(7), &call.key, at(seconds - 1), Answer::Unknown)
         .await;
-    assert!(matches!(within, CallOutcome::Open(_)), "{within:?}");
+    assert!(matches!(within, CallProgress::Open(_)), "{within:?}");
     // Counted from the first send, not from the last.
     let over = fixture
         .send_nothing(&sequencer(7), &call.key, at(seconds))
         .await;
-    assert!(matches!(over, CallOutcome::MustAsk(_)), "{over:?}");
+    assert!(matches!(over, CallProgress::MustAsk(_)), "{over:?}");
     // A clock that was set back to before the first send says nothing about the retention.
     let behind = at(0) - HOUR;
     let behind = fixture.send_nothing(&sequencer(7), &call.key, behind).await;
-    assert!(matches!(behind, CallOutcome::MustAsk(_)), "{behind:?}");
+    assert!(matches!(behind, CallProgress::MustAsk(_)), "{behind:?}");
 }
 
 async fn a_call_that_was_never_sent_may_be_sent_at_any_age<DB: TestDialect>(
@@ -43,7 +43,7 @@ async fn a_call_that_was_never_sent_may_be_sent_at_any_age<DB: TestDialect>(
     let sent = fixture
         .send(&sequencer(8), &call.key, late, done("paid"))
         .await;
-    assert!(matches!(sent, CallOutcome::Settled(_)), "{sent:?}");
+    assert!(matches!(sent, CallProgress::Settled(_)), "{sent:?}");
 }
 
 async fn without_idempotency_keys_a_call_is_never_sent_twice<DB: TestDialect>(
@@ -55,7 +55,7 @@ async fn without_idempotency_keys_a_call_is_never_sent_twice<DB: TestDialect>(
         .send(&sequencer(7), &call.key, at(0), Answer::Unknown)
         .await;
     let outcome = fixture.send_nothing(&sequencer(7), &call.key, at(0)).await;
-    assert!(matches!(outcome, CallOutcome::MustAsk(_)), "{outcome:?}");
+    assert!(matches!(outcome, CallProgress::MustAsk(_)), "{outcome:?}");
 }
 
 async fn asking_settles_only_calls_that_the_service_remembers<DB: TestDialect>(
@@ -70,24 +70,23 @@ async fn asking_settles_only_calls_that_the_service_remembers<DB: TestDialect>(
             .calls
             .ask(&fixture.pool, &by, &call.key, service)
             .await
-            .unwrap()
     };
     // Never sent, so that the service is not asked.
-    let pending = ask(7, done("paid")).await;
+    let pending = ask(7, done("paid")).await.unwrap();
     assert!(
-        matches!(&pending, CallOutcome::Open(call) if call.state == CallState::Pending),
+        matches!(&pending, CallProgress::Open(call) if call.state == CallState::Pending),
         "{pending:?}"
     );
     let _ = fixture
         .send(&sequencer(7), &call.key, at(0), Answer::Unknown)
         .await;
-    let open = ask(7, Answer::Unknown).await;
-    assert!(matches!(open, CallOutcome::Open(_)), "{open:?}");
+    let open = ask(7, Answer::Unknown).await.unwrap();
+    assert!(matches!(open, CallProgress::Open(_)), "{open:?}");
     fixture.admit(&sequencer(8)).await;
     let stale = ask(7, done("paid")).await;
-    assert!(matches!(stale, CallOutcome::Refused(_)), "{stale:?}");
-    let settled = ask(8, done("paid")).await;
-    assert!(matches!(settled, CallOutcome::Settled(_)), "{settled:?}");
+    assert!(matches!(stale, Err(CallError::Refused(_))), "{stale:?}");
+    let settled = ask(8, done("paid")).await.unwrap();
+    assert!(matches!(settled, CallProgress::Settled(_)), "{settled:?}");
 }
 
 async fn a_person_may_conclude_and_a_settled_call_stays_as_it_is<DB: TestDialect>(
@@ -102,22 +101,28 @@ async fn a_person_may_conclude_and_a_settled_call_stays_as_it_is<DB: TestDialect
         .send(&sequencer(7), &sent.key, at(0), Answer::Unknown)
         .await;
     let conclude = async |key, by: u64, answer: Answer| {
-        let mut tx = fixture.pool.begin().await.unwrap();
-        let progress = fixture
+        let tx = fixture.pool.begin().await.unwrap();
+        let (tx, progress) = fixture
             .calls
-            .conclude(&mut tx, &sequencer(by), key, answer)
-            .await;
+            .conclude(tx, &sequencer(by), key, answer)
+            .await?;
         tx.commit().await.unwrap();
-        progress.unwrap()
+        Ok::<_, CallError>(progress)
     };
     let given_up = Answer::Refused("not wanted any more".to_owned());
-    let progress = conclude(&unwanted.key, 8, given_up).await;
-    assert!(matches!(progress, CallOutcome::Settled(_)), "{progress:?}");
+    let progress = conclude(&unwanted.key, 8, given_up).await.unwrap();
+    assert!(matches!(progress, CallProgress::Settled(_)), "{progress:?}");
     let progress = conclude(&sent.key, 7, done("as the bank says")).await;
-    assert!(matches!(progress, CallOutcome::Refused(_)), "{progress:?}");
-    let progress = conclude(&sent.key, 8, done("as the bank says")).await;
-    assert!(matches!(progress, CallOutcome::Settled(_)), "{progress:?}");
-    let CallOutcome::Settled(call) = conclude(&unwanted.key, 8, done("after all")).await else {
+    assert!(
+        matches!(progress, Err(CallError::Refused(_))),
+        "{progress:?}"
+    );
+    let progress = conclude(&sent.key, 8, done("as the bank says"))
+        .await
+        .unwrap();
+    assert!(matches!(progress, CallProgress::Settled(_)), "{progress:?}");
+    let CallProgress::Settled(call) = conclude(&unwanted.key, 8, done("after all")).await.unwrap()
+    else {
         panic!("not settled");
     };
     assert_eq!(
@@ -127,7 +132,7 @@ async fn a_person_may_conclude_and_a_settled_call_stays_as_it_is<DB: TestDialect
     let nothing = fixture
         .send_nothing(&sequencer(8), &unwanted.key, at(1))
         .await;
-    assert!(matches!(nothing, CallOutcome::Settled(_)), "{nothing:?}");
+    assert!(matches!(nothing, CallProgress::Settled(_)), "{nothing:?}");
 }
 
 on_each_database!(

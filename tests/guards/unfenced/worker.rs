@@ -15,8 +15,7 @@ use fencepost_guards::{
     sequencer::Sequencer,
     sql::{GuardTable, SqlError},
     unfenced::{
-        Answer, CallOutcome, CallState, Calls, IdempotencyKey, Operation, OutgoingCall,
-        RecordOutcome,
+        Answer, CallError, CallProgress, CallState, Calls, IdempotencyKey, Operation, OutgoingCall,
     },
 };
 use fencepost_testing::{binary::rerun_test, process::Process};
@@ -187,7 +186,7 @@ impl Worker {
         connection: &mut SqliteConnection,
     ) -> Result<Result<(), Stale>, SqlError> {
         let verdict = fence_and_commit(&self.guard, connection.begin().await?, &self.grant).await;
-        Ok(verdict?.into_result().map_err(|_| Stale))
+        Ok(verdict?.map_err(|_| Stale))
     }
 
     /// Sends all open calls of earlier grants, page by page.
@@ -242,22 +241,18 @@ impl Worker {
         let request = format!("pay invoice {invoice}");
         loop {
             self.step(false).await;
-            let mut tx = self.pool.begin().await.unwrap();
-            let recorded = self.calls.record(
-                &mut tx,
-                &self.grant,
-                &operation,
-                &request,
-                SystemTime::now(),
-            );
-            let call = match recorded.await.unwrap() {
-                RecordOutcome::New(call) | RecordOutcome::Existing(call) => call,
-                RecordOutcome::Refused(_) => return Err(Stale),
-                RecordOutcome::Unsettled(older) => {
-                    drop(tx);
+            let tx = self.pool.begin().await.unwrap();
+            let recorded =
+                self.calls
+                    .record(tx, &self.grant, &operation, &request, SystemTime::now());
+            let (mut tx, call) = match recorded.await {
+                Ok((tx, recorded)) => (tx, recorded.into_call()),
+                Err(CallError::Refused(_)) => return Err(Stale),
+                Err(CallError::Unsettled(older)) => {
                     self.send(&older.key).await?;
                     continue;
                 }
+                Err(error) => panic!("{error}"),
             };
             self.step(true).await;
             let keep = sqlx::query("UPDATE invoices SET call_key = ? WHERE id = ?");
@@ -277,14 +272,17 @@ impl Worker {
             let sent = self
                 .calls
                 .send(&self.pool, &self.grant, key, SystemTime::now(), service);
-            match sent.await.unwrap() {
-                CallOutcome::Settled(call) => match call.state {
+            let progress = match sent.await {
+                Err(CallError::Refused(_)) => return Err(Stale),
+                sent => sent.unwrap(),
+            };
+            match progress {
+                CallProgress::Settled(call) => match call.state {
                     CallState::Done(answer) => return Ok(answer),
                     other => panic!("{other:?}"),
                 },
-                CallOutcome::Open(_) => {}
-                CallOutcome::Refused(_) => return Err(Stale),
-                CallOutcome::MustAsk(call) => panic!("{call:?}"),
+                CallProgress::Open(_) => {}
+                CallProgress::MustAsk(call) => panic!("{call:?}"),
             }
         }
         panic!("{key} stays open");

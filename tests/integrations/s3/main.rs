@@ -10,7 +10,7 @@ use std::{
 };
 
 use fencepost_guards::{
-    EqualTokens, Rules, Verdict, fenced::FencedResource, object::GuardedObjects,
+    EqualTokens, GuardError, Refusal, Rules, fenced::FencedResource, object::GuardedObjects,
     sequencer::Sequencer,
 };
 use object_store::{
@@ -159,19 +159,27 @@ struct Stores {
     loss: NextLoss,
 }
 
-async fn write(objects: &GuardedObjects, equal: EqualTokens, name: &str, token: u64) -> Verdict {
+async fn write(
+    objects: &GuardedObjects,
+    equal: EqualTokens,
+    name: &str,
+    token: u64,
+) -> Result<(), Refusal> {
     let fenced = FencedResource::new(objects, Rules::default().equal_tokens(equal));
     let sequencer: Sequencer = format!("bank:{name}:{token}").parse().unwrap();
     let value = token.to_string();
     let applied = fenced.apply(&sequencer.resource, value.as_bytes(), &sequencer);
-    applied.await.unwrap()
+    applied.await.map_err(|error| match error {
+        GuardError::Refused(refusal) => refusal,
+        GuardError::Failed(failure) => panic!("{failure}"),
+    })
 }
 
 async fn check(stores: &Stores, scenario: Scenario, equal: EqualTokens, instead: &'static str) {
     let name = format!("{scenario:?}-{equal:?}-{}", instead.len());
     let direct = async |token| write(&stores.direct, equal, &name, token).await;
     if scenario != Scenario::Create {
-        assert_eq!(direct(4).await, Verdict::Admitted);
+        assert_eq!(direct(4).await, Ok(()));
     }
     let (applied, is_applied) = oneshot::channel();
     let (replace, replacement) = oneshot::channel();
@@ -182,12 +190,15 @@ async fn check(stores: &Stores, scenario: Scenario, equal: EqualTokens, instead:
     let (verdict, ()) = tokio::join!(write(&stores.proxied, equal, &name, 5), async {
         is_applied.await.unwrap();
         if scenario == Scenario::Overtaken {
-            assert_eq!(direct(6).await, Verdict::Admitted);
+            assert_eq!(direct(6).await, Ok(()));
         }
         replace.send(instead).unwrap();
     });
-    assert_eq!(verdict, Verdict::Admitted, "{name}");
-    assert!(matches!(direct(4).await, Verdict::Stale { .. }), "{name}");
+    assert_eq!(verdict, Ok(()), "{name}");
+    assert!(
+        matches!(direct(4).await, Err(Refusal::Stale { .. })),
+        "{name}"
+    );
     let read = stores.direct.read(&name.parse().unwrap()).await;
     let last = match scenario {
         Scenario::Overtaken => "6",
@@ -217,7 +228,7 @@ async fn a_write_whose_response_is_lost_is_admitted() {
         // The server accepts a full list of writes.
         for token in 1..70 {
             let verdict = write(&stores.direct, EqualTokens::Once, "many", token).await;
-            assert_eq!(verdict, Verdict::Admitted);
+            assert_eq!(verdict, Ok(()));
         }
         server.kill().await.unwrap();
     };

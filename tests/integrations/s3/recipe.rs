@@ -3,7 +3,7 @@
 use std::{cell::Cell, env, net::SocketAddr, process::Stdio, time::Duration};
 
 use fencepost_guards::{
-    Rules, Verdict, fenced::FencedResource, object::GuardedObjects, sequencer::Sequencer,
+    GuardError, Rules, fenced::FencedResource, object::GuardedObjects, sequencer::Sequencer,
 };
 use object_store::{ObjectStoreExt as _, aws::AmazonS3, path::Path};
 use tokio::{
@@ -122,9 +122,9 @@ impl RustHolder {
 impl Holder for RustHolder {
     async fn read(&mut self, resource: &str, token: u64) -> bool {
         let lease = sequencer(ISSUER, resource, token);
-        let verdict = self.pointers.raise(&lease.resource, &lease).await.unwrap();
+        let raised = self.pointers.raise(&lease.resource, &lease).await;
         self.pending = Some((lease, format!("{}{token}\n", self.data(resource).await)));
-        verdict == Verdict::Admitted
+        is_admitted(raised)
     }
 
     async fn write(&mut self) -> bool {
@@ -140,7 +140,7 @@ impl Holder for RustHolder {
             .await
         {
             Err(error) if error.to_string().contains("it is unknown whether") => false,
-            verdict => verdict.unwrap() == Verdict::Admitted,
+            applied => is_admitted(applied),
         }
     }
 }
@@ -233,10 +233,10 @@ async fn the_guard_writes_the_test_vectors() {
                 .collect();
             let [_, issuer, resource, token, value, key, line, _] = cells.try_into().unwrap();
             let lease = sequencer(issuer, resource, token.parse().unwrap());
-            let verdict = rust
+            let applied = rust
                 .pointers
                 .apply(&lease.resource, value.as_bytes(), &lease);
-            assert_eq!(verdict.await.unwrap(), Verdict::Admitted);
+            applied.await.unwrap();
             assert_eq!(
                 rust.get(&format!("app/{key}")).await,
                 format!("{line}\n{value}")
@@ -244,4 +244,13 @@ async fn the_guard_writes_the_test_vectors() {
         }
     })
     .await;
+}
+
+/// Panics if the guard has failed.
+fn is_admitted<E: std::error::Error>(result: Result<(), GuardError<E>>) -> bool {
+    match result {
+        Ok(()) => true,
+        Err(GuardError::Refused(_)) => false,
+        Err(GuardError::Failed(error)) => panic!("{error}"),
+    }
 }

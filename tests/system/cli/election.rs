@@ -5,7 +5,7 @@ use std::time::Duration;
 use fencepost::{Client, HeldLock, Holders, Options};
 use fencepost_core::grant::Ttl;
 use fencepost_core::guard::memory::MemoryGuard;
-use fencepost_core::guard::{Rules, Verdict};
+use fencepost_core::guard::{GuardError, Refusal, Rules};
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_testing::{nodes::Cluster, running::PATIENCE, waiting::eventually};
 use tokio::time::timeout;
@@ -54,10 +54,7 @@ async fn leadership_passes_to_the_next_candidate_and_late_writes_are_refused() {
     let first = elected(client(&cluster), "first").await;
     wait_for_leader(&mut leaders, Some("first")).await;
     let guard = MemoryGuard::new(Rules::issued_by(first.sequencer().issuer.clone()));
-    assert!(matches!(
-        guard.admit_now(first.sequencer()),
-        Ok(Verdict::Admitted)
-    ));
+    assert!(matches!(guard.admit_now(first.sequencer()), Ok(())));
 
     // Two candidates wait in the queue. The leadership and the watch survive the loss of the cluster's own
     // leader.
@@ -72,12 +69,12 @@ async fn leadership_passes_to_the_next_candidate_and_late_writes_are_refused() {
     let second = second.await.unwrap();
     wait_for_leader(&mut leaders, Some("second")).await;
     assert!(second.token().value() > late.token);
-    assert!(matches!(
-        guard.admit_now(second.sequencer()),
-        Ok(Verdict::Admitted)
-    ));
+    assert!(matches!(guard.admit_now(second.sequencer()), Ok(())));
     // A write that was in progress when its leader resigned.
-    assert!(matches!(guard.admit_now(&late), Ok(Verdict::Stale { .. })));
+    assert!(matches!(
+        guard.admit_now(&late),
+        Err(GuardError::Refused(Refusal::Stale { .. }))
+    ));
 
     drop(second);
     let third = third.await.unwrap();

@@ -9,8 +9,12 @@
 
 use std::{fmt::Display, future::Future, time::Duration};
 
-use fencepost_core::{guard::Rules, resource::ResourceName, sequencer::Sequencer};
-use fencepost_guards::sql::{GuardedTable, RowWrite, SqlError, WriteOutcome};
+use fencepost_core::{
+    guard::{Refusal, Rules},
+    resource::ResourceName,
+    sequencer::Sequencer,
+};
+use fencepost_guards::sql::{GuardedTable, RowWrite, SqlError};
 use sqlx::{
     Executor as _, PgPool, Postgres, Row as _,
     postgres::{PgPoolOptions, PgRow},
@@ -119,16 +123,19 @@ impl Registers {
     async fn write(&self, write: RowWrite<'_, Postgres>) -> Outcome {
         let written = async {
             let mut connection = self.pool.acquire().await?;
-            write.update(&mut connection).await
+            match write.update(&mut connection).await {
+                Ok(()) => Ok(Outcome::Acknowledged),
+                Err(SqlError::Refused(Refusal::Stale { required, .. })) => Ok(Outcome::Stale {
+                    required: required.get(),
+                }),
+                Err(error @ (SqlError::Refused(_) | SqlError::NoSuchRow { .. })) => {
+                    panic!("unexpected result of a guarded write: {error:?}")
+                }
+                Err(error) => Err(error),
+            }
         };
-        match bounded::<_, SqlError>(written).await {
-            Ok(WriteOutcome::Written) => Outcome::Acknowledged,
-            Ok(WriteOutcome::Stale { required, .. }) => Outcome::Stale {
-                required: required.get(),
-            },
-            Ok(other) => panic!("unexpected result of a guarded write: {other:?}"),
-            Err(unknown) => unknown,
-        }
+        let (Ok(outcome) | Err(outcome)) = bounded::<_, SqlError>(written).await;
+        outcome
     }
 
     pub(crate) async fn read_unfenced(&self) -> Result<NumberSet, Outcome> {

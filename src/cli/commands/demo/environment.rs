@@ -7,7 +7,7 @@ use fencepost_core::{
     grant::Ttl,
     resource::{Holder, IssuerName, NameError, ResourceName},
 };
-use fencepost_guards::{Mark, Verdict};
+use fencepost_guards::Mark;
 
 use super::holder::{self, Files};
 use super::holder_process::HolderProcess;
@@ -181,11 +181,7 @@ impl Environment {
             .map_err(|error| Failure::new(UNEXPECTED, error))
     }
 
-    pub(super) async fn write(
-        &self,
-        grant: &AcquiredGrant,
-        text: &str,
-    ) -> Result<Verdict, Failure> {
+    pub(super) async fn write(&self, grant: &AcquiredGrant, text: &str) -> Result<(), Failure> {
         let sequencer = &grant.sequencer;
         self.files
             .apply(&sequencer.resource, text.as_bytes(), sequencer)

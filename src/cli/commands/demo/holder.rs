@@ -17,7 +17,7 @@ use fencepost_core::{
     resource::{Holder, IssuerName, ResourceName},
 };
 use fencepost_guards::{
-    Rules, Verdict,
+    GuardError, Refusal, Rules,
     fenced::FencedResource,
     file::{FileError, FileStore},
 };
@@ -108,15 +108,14 @@ async fn write_requested(files: &Files, grant: &AcquiredGrant) -> exit::CommandR
         let sequencer = &grant.sequencer;
         let applied = files.apply(&sequencer.resource, text.as_bytes(), sequencer);
         let reply = match applied.await {
-            Ok(Verdict::Admitted) => json!({ "written": true }),
-            Ok(Verdict::Stale {
+            Ok(()) => json!({ "written": true }),
+            Err(GuardError::Refused(Refusal::Stale {
                 presented,
                 required,
-            }) => json!({ "stale": {
+            })) => json!({ "stale": {
                 "presented": presented.to_string(),
                 "required": required.to_string(),
             }}),
-            Ok(other) => json!({ "failed": format!("{other:?}") }),
             Err(error) => json!({ "failed": error.to_string() }),
         };
         print_json(&reply)?;

@@ -2,7 +2,6 @@
 
 use fencepost::{AcquiredGrant, BootInstant};
 use fencepost_core::{grant::Ttl, resource::Holder, token::TokenValue};
-use fencepost_guards::Verdict;
 
 use super::environment::Environment;
 use super::holder_process::HolderReply;
@@ -119,10 +118,10 @@ async fn pause_a_and_grant_to_b(
         token > a,
         format_args!("B's token is greater: {token} > {a}"),
     )?;
-    let written = env.write(&b, B_WRITES).await?;
+    env.write(&b, B_WRITES).await?;
     screen.event(format_args!("B writes \"{B_WRITES}\" with token {token}"))?;
     screen.check(
-        written == Verdict::Admitted && file_contains(env, B_WRITES, token).await?,
+        file_contains(env, B_WRITES, token).await?,
         format_args!("the file accepted the write, and remembers token {token}"),
     )?;
     Ok(b)

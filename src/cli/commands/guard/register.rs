@@ -1,7 +1,7 @@
 //! `fencepost guard admit` and `fencepost guard high-water`: use the guard register of the cluster.
 
-use fencepost::{AdmitOutcome, AheadToken};
-use fencepost_core::guard::EqualTokens;
+use fencepost::{AheadToken, GuardRegisterError};
+use fencepost_core::guard::{EqualTokens, Foreign, GuardError, Refusal};
 use fencepost_core::resource::{IssuerName, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 use fencepost_core::token::TokenValue;
@@ -63,10 +63,9 @@ pub(crate) async fn admit(args: &AdmitArgs, caller: Caller) -> exit::CommandResu
         false => EqualTokens::MayWriteAgain,
     };
     let outcome = caller.client.admit(&sequencer, equal).await;
-    let next = next_step(args);
     let presented = PresentedToken(&sequencer);
-    match outcome.map_err(|error| caller.report_error(&error, &next))? {
-        AdmitOutcome::Admitted => {
+    match outcome {
+        Ok(()) => {
             let human = format!(
                 "Admitted token {} for {}. Lower tokens are now refused.",
                 sequencer.token,
@@ -74,7 +73,7 @@ pub(crate) async fn admit(args: &AdmitArgs, caller: Caller) -> exit::CommandResu
             );
             caller.print(&human, &presented.json("admitted"))
         }
-        AdmitOutcome::Stale { required, .. } => {
+        Err(GuardError::Refused(Refusal::Stale { required, .. })) => {
             let message = format!(
                 "token {} is stale for {}: {required} is required",
                 sequencer.token,
@@ -90,8 +89,16 @@ pub(crate) async fn admit(args: &AdmitArgs, caller: Caller) -> exit::CommandResu
             };
             caller.refuse(Failure::new(REFUSED, message).hint(hint), &json)
         }
-        AdmitOutcome::Foreign { expected } => presented.refuse_foreign(&caller, &expected),
-        AdmitOutcome::Ahead(ahead) => presented.refuse_ahead(&caller, &ahead),
+        Err(GuardError::Refused(Refusal::Foreign(Foreign::Issuer { expected, .. }))) => {
+            presented.refuse_foreign(&caller, &expected)
+        }
+        Err(GuardError::Refused(refusal)) => Err(Failure::new(REFUSED, refusal)),
+        Err(GuardError::Failed(GuardRegisterError::Ahead(ahead))) => {
+            presented.refuse_ahead(&caller, &ahead)
+        }
+        Err(GuardError::Failed(GuardRegisterError::Call(error))) => {
+            Err(caller.report_error(&error, &next_step(args)))
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::{error::Error, fmt};
 
 use crate::sequencer::Sequencer;
 
-use super::super::Mark;
+use super::super::{GuardError, Mark};
 
 /// A conditional update failed, or the store rejected it for a reason other than the token.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +24,12 @@ pub enum ApplyError<E: Error + 'static> {
         /// The mark after the update.
         mark: CurrentMark,
     },
+}
+
+impl<E: Error> From<ApplyError<E>> for GuardError<ApplyError<E>> {
+    fn from(error: ApplyError<E>) -> Self {
+        Self::Failed(error)
+    }
 }
 
 /// A mark for display: `none`, or its token and issuer.

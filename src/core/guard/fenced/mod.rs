@@ -1,12 +1,12 @@
 //! Fencing for any store that has a conditional update.
 //!
 //! A store can be fenced if it can change a value and its mark together, on the condition that the mark admits the
-//! token. [`ConditionalStore`] is that one operation. [`FencedResource`] adds the verdicts: when the store updates
+//! token. [`ConditionalStore`] is that one operation. [`FencedResource`] adds the refusals: when the store updates
 //! nothing, [`apply`](FencedResource::apply) finds out whether the token was stale or foreign.
 //!
 //! ```
 //! # use fencepost_core::guard::{EqualTokens, Rules};
-//! use fencepost_core::guard::{Verdict, fenced::FencedResource};
+//! use fencepost_core::guard::{GuardError, Refusal, fenced::FencedResource};
 //! use fencepost_core::guard::memory::MemoryStore;
 //! use fencepost_core::sequencer::Sequencer;
 //!
@@ -18,9 +18,9 @@
 //!
 //! let newer: Sequencer = "prod:shelf/7:131".parse()?;
 //! let older: Sequencer = "prod:shelf/7:130".parse()?;
-//! assert_eq!(inventory.apply(&shelf, &"12 boxes", &newer).await?, Verdict::Admitted);
-//! let late = inventory.apply(&shelf, &"40 boxes", &older).await?;
-//! assert_eq!(late, Verdict::Stale { presented: older.token, required: newer.token });
+//! inventory.apply(&shelf, &"12 boxes", &newer).await?;
+//! let late = inventory.apply(&shelf, &"40 boxes", &older).await;
+//! assert!(matches!(late, Err(GuardError::Refused(Refusal::Stale { required, .. })) if required == newer.token));
 //! # Ok(()) }
 //! ```
 //!
@@ -73,7 +73,7 @@
 //! ```
 //! use std::{collections::HashMap, convert::Infallible, sync::Mutex};
 //! use fencepost_core::guard::{Mark, Rules};
-//! use fencepost_core::guard::{Verdict, fenced::{ConditionalStore, FencedResource, Update}};
+//! use fencepost_core::guard::{GuardError, fenced::{ConditionalStore, FencedResource, Update}};
 //! use fencepost_core::resource::ResourceName;
 //!
 //! /// Balances, to which amounts are added.
@@ -106,8 +106,8 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let fenced = FencedResource::new(Balances::default(), Rules::issued_by("prod".parse()?));
 //! let account = "account/1".parse()?;
-//! assert_eq!(fenced.apply(&account, &5, &"prod:account/1:8".parse()?).await?, Verdict::Admitted);
-//! assert!(matches!(fenced.apply(&account, &5, &"prod:account/1:7".parse()?).await?, Verdict::Stale { .. }));
+//! fenced.apply(&account, &5, &"prod:account/1:8".parse()?).await?;
+//! assert!(matches!(fenced.apply(&account, &5, &"prod:account/1:7".parse()?).await, Err(GuardError::Refused(_))));
 //! # Ok(()) }
 //! ```
 //!

@@ -1,8 +1,8 @@
-//! [`FencedResource`]: the same verdicts for every store.
+//! [`FencedResource`]: the same refusals for every store.
 
 use crate::{resource::ResourceName, sequencer::Sequencer};
 
-use super::super::{Foreign, Guard, Mark, Rules, Verdict};
+use super::super::{Foreign, Guard, GuardError, Mark, Refusal, Rules};
 use super::{ApplyError, ConditionalStore, CurrentMark, MarkStore, Update};
 
 /// A store whose values are changed only under fencing tokens.
@@ -23,13 +23,14 @@ impl<S: ConditionalStore + Sync> FencedResource<S> {
     }
 
     /// Applies the mutation and raises the mark if the mark of `resource` admits the token. Otherwise changes
-    /// nothing and returns the reason.
+    /// nothing, and fails.
     ///
     /// A sequencer for another resource than `resource` is foreign, so a grant of one resource cannot write
     /// another.
     ///
     /// # Errors
     ///
+    /// [`GuardError::Refused`] for a stale or foreign token.
     /// [`ApplyError::Store`] if the store failed: the mutation was applied or not, and the call may be
     /// repeated with the same sequencer. With [`EqualTokens::Once`](super::super::EqualTokens::Once) the
     /// repeated call is stale if the first one was applied; read the value to find out.
@@ -39,13 +40,18 @@ impl<S: ConditionalStore + Sync> FencedResource<S> {
         resource: &ResourceName,
         mutation: &S::Mutation,
         sequencer: &Sequencer,
-    ) -> Result<Verdict, ApplyError<S::Error>> {
+    ) -> Result<(), GuardError<ApplyError<S::Error>>> {
         if let Some(foreign) = self.foreign(resource, sequencer) {
-            return Ok(Verdict::Foreign(foreign));
+            return Err(Refusal::Foreign(foreign).into());
         }
         let update = self.update(resource, mutation, sequencer);
-        if self.store.conditional_update(&update).await? {
-            return Ok(Verdict::Admitted);
+        if self
+            .store
+            .conditional_update(&update)
+            .await
+            .map_err(ApplyError::Store)?
+        {
+            return Ok(());
         }
         self.refusal(resource, sequencer).await
     }
@@ -64,22 +70,20 @@ impl<S: ConditionalStore + Sync> FencedResource<S> {
         }
     }
 
-    /// Finds out why the store updated nothing.
+    /// Fails with the reason why the store updated nothing.
     async fn refusal(
         &self,
         resource: &ResourceName,
         sequencer: &Sequencer,
-    ) -> Result<Verdict, ApplyError<S::Error>> {
+    ) -> Result<(), GuardError<ApplyError<S::Error>>> {
         // A mark only increases, so reading it after the rejection still explains the rejection. It may have
-        // increased further; the verdict is still correct.
-        let mark = self.store.read_mark(resource).await?;
-        match self.rules.judge(sequencer, mark.as_ref()) {
-            Verdict::Admitted => Err(ApplyError::Unexplained {
-                sequencer: Box::new(sequencer.clone()),
-                mark: CurrentMark(mark),
-            }),
-            refused => Ok(refused),
-        }
+        // increased further; the refusal is still correct.
+        let mark = self.mark(resource).await.map_err(ApplyError::Store)?;
+        self.rules.judge(sequencer, mark.as_ref())?;
+        Err(GuardError::Failed(ApplyError::Unexplained {
+            sequencer: Box::new(sequencer.clone()),
+            mark: CurrentMark(mark),
+        }))
     }
 
     /// Returns why a sequencer is foreign regardless of the mark; `None` if it is not.
@@ -114,17 +118,21 @@ impl<S: ConditionalStore + Sync> FencedResource<S> {
 impl<S: MarkStore + Sync> FencedResource<S> {
     /// Raises the mark without changing the value. Call it before reading a value from which the next one is
     /// computed: from then on no older holder can write in between.
+    ///
+    /// # Errors
+    ///
+    /// As [`FencedResource::apply`].
     pub async fn raise(
         &self,
         resource: &ResourceName,
         sequencer: &Sequencer,
-    ) -> Result<Verdict, ApplyError<S::Error>> {
+    ) -> Result<(), GuardError<ApplyError<S::Error>>> {
         if let Some(foreign) = self.foreign(resource, sequencer) {
-            return Ok(Verdict::Foreign(foreign));
+            return Err(Refusal::Foreign(foreign).into());
         }
         let update = self.update(resource, &(), sequencer);
-        if self.store.raise(&update).await? {
-            return Ok(Verdict::Admitted);
+        if self.store.raise(&update).await.map_err(ApplyError::Store)? {
+            return Ok(());
         }
         self.refusal(resource, sequencer).await
     }
@@ -134,7 +142,7 @@ impl<S: MarkStore + Sync> FencedResource<S> {
 impl<S: MarkStore + Sync> Guard for FencedResource<S> {
     type Error = ApplyError<S::Error>;
 
-    async fn admit(&self, sequencer: &Sequencer) -> Result<Verdict, Self::Error> {
+    async fn admit(&self, sequencer: &Sequencer) -> Result<(), GuardError<Self::Error>> {
         self.raise(&sequencer.resource, sequencer).await
     }
 

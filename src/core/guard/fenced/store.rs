@@ -4,7 +4,7 @@ use std::{error::Error, future::Future};
 
 use crate::{resource::ResourceName, sequencer::Sequencer};
 
-use super::super::{EqualTokens, Mark, Rules, Verdict};
+use super::super::{EqualTokens, Mark, Rules};
 
 /// A store that can change a value and its mark together, on a condition on the mark.
 ///
@@ -14,7 +14,7 @@ use super::super::{EqualTokens, Mark, Rules, Verdict};
 pub trait ConditionalStore {
     /// A change of a value: a new value, a changed field, a statement.
     type Mutation: ?Sized + Sync;
-    /// A failure of the store. Rejections are not errors.
+    /// A failure of the store. A mark that refuses an update is not one.
     type Error: Error + Send + Sync + 'static;
 
     /// If the current mark admits the sequencer, applies the mutation, sets the mark to [`Update::mark`] and
@@ -64,7 +64,7 @@ impl<M: ?Sized> Update<'_, M> {
     #[must_use]
     pub fn passes(&self, mark: Option<&Mark>) -> bool {
         let rules = Rules::default().equal_tokens(self.equal);
-        rules.judge(self.sequencer, mark) == Verdict::Admitted
+        rules.judge(self.sequencer, mark).is_ok()
     }
 
     /// Returns the mark to store with the change.

@@ -4,7 +4,7 @@ use crate::{resource::ResourceName, sequencer::Sequencer, token::TokenValue};
 
 use super::{Mode, Monitored};
 use crate::guard::{
-    EqualTokens, Mark, Verdict,
+    EqualTokens, GuardError, Mark,
     fenced::{ApplyError, ConditionalStore, CurrentMark, FencedResource, Update},
 };
 
@@ -19,16 +19,15 @@ impl<S: ConditionalStore + Sync> Monitored<FencedResource<S>> {
         resource: &ResourceName,
         mutation: &S::Mutation,
         sequencer: &Sequencer,
-    ) -> Result<Verdict, ApplyError<S::Error>> {
+    ) -> Result<(), GuardError<ApplyError<S::Error>>> {
         let applied = self.inner.apply(resource, mutation, sequencer).await;
         let mode = match &applied {
-            Ok(Verdict::Admitted) => {
+            Ok(()) => {
                 self.monitor.record_admitted(sequencer);
                 return applied;
             }
-            Ok(Verdict::Stale { required, .. }) => self.monitor.record_stale(sequencer, *required),
-            Ok(Verdict::Foreign(foreign)) => self.monitor.record_foreign(sequencer, foreign),
-            Err(_) => {
+            Err(GuardError::Refused(refusal)) => self.monitor.record_refusal(sequencer, refusal),
+            Err(GuardError::Failed(_)) => {
                 self.monitor.record_error();
                 return applied;
             }
@@ -39,7 +38,7 @@ impl<S: ConditionalStore + Sync> Monitored<FencedResource<S>> {
         let written = self
             .write_under_current_mark(resource, mutation, sequencer)
             .await;
-        written.inspect_err(|_| self.monitor.record_error())
+        Ok(written.inspect_err(|_| self.monitor.record_error())?)
     }
 
     /// Writes with the token of the current mark, so that the mark does not change.
@@ -48,7 +47,7 @@ impl<S: ConditionalStore + Sync> Monitored<FencedResource<S>> {
         resource: &ResourceName,
         mutation: &S::Mutation,
         refused: &Sequencer,
-    ) -> Result<Verdict, ApplyError<S::Error>> {
+    ) -> Result<(), ApplyError<S::Error>> {
         let mut found = None;
         for _ in 0..ATTEMPTS_MAX {
             found = self.inner.mark(resource).await?;
@@ -64,7 +63,7 @@ impl<S: ConditionalStore + Sync> Monitored<FencedResource<S>> {
                 equal: EqualTokens::MayWriteAgain,
             };
             if self.inner.store().conditional_update(&update).await? {
-                return Ok(Verdict::Admitted);
+                return Ok(());
             }
             // A newer holder raised the mark in the meantime.
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{resource::ResourceName, sequencer::Sequencer};
 
 use super::{Mode, Monitor};
-use crate::guard::{Guard, Mark, TokenProblem, Verdict};
+use crate::guard::{Guard, GuardError, Mark, TokenProblem};
 
 /// A [`Guard`] or [`FencedResource`](crate::guard::fenced::FencedResource) whose verdicts are recorded in a
 /// [`Monitor`].
@@ -38,32 +38,28 @@ impl<G> Monitored<G> {
 impl<G: Guard + Sync> Guard for Monitored<G> {
     type Error = G::Error;
 
-    /// In enforce mode returns the guard's verdict. In observe mode admits everything, even if the guard
+    /// In enforce mode returns the guard's result. In observe mode admits everything, even if the guard
     /// failed; only tokens that the rules admit raise the mark.
-    async fn admit(&self, sequencer: &Sequencer) -> Result<Verdict, G::Error> {
-        let verdict = match self.inner.admit(sequencer).await {
-            Ok(verdict) => verdict,
-            Err(error) if self.monitor.mode() == Mode::Observe => {
-                self.monitor.record_ignored_error(sequencer, &error);
-                return Ok(Verdict::Admitted);
+    async fn admit(&self, sequencer: &Sequencer) -> Result<(), GuardError<G::Error>> {
+        let Err(error) = self.inner.admit(sequencer).await else {
+            self.monitor.record_admitted(sequencer);
+            return Ok(());
+        };
+        let mode = match &error {
+            GuardError::Refused(refusal) => self.monitor.record_refusal(sequencer, refusal),
+            GuardError::Failed(failure) if self.monitor.mode() == Mode::Observe => {
+                self.monitor.record_ignored_error(sequencer, failure);
+                Mode::Observe
             }
-            Err(error) => {
+            GuardError::Failed(_) => {
                 self.monitor.record_error();
-                return Err(error);
+                Mode::Enforce
             }
         };
-        let mode = match &verdict {
-            Verdict::Admitted => {
-                self.monitor.record_admitted(sequencer);
-                return Ok(verdict);
-            }
-            Verdict::Stale { required, .. } => self.monitor.record_stale(sequencer, *required),
-            Verdict::Foreign(foreign) => self.monitor.record_foreign(sequencer, foreign),
-        };
-        Ok(match mode {
-            Mode::Observe => Verdict::Admitted,
-            Mode::Enforce => verdict,
-        })
+        match mode {
+            Mode::Observe => Ok(()),
+            Mode::Enforce => Err(error),
+        }
     }
 
     async fn high_water(&self, resource: &ResourceName) -> Result<Option<Mark>, G::Error> {

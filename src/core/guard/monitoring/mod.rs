@@ -5,7 +5,7 @@
 //!
 //! ```
 //! use std::sync::Arc;
-//! use fencepost_core::guard::{Guard as _, Rules, Verdict, memory::MemoryGuard};
+//! use fencepost_core::guard::{Guard as _, GuardError, Rules, memory::MemoryGuard};
 //! use fencepost_core::guard::monitoring::{Mode, Monitor, Monitored, openmetrics};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
@@ -14,14 +14,14 @@
 //! let guard = MemoryGuard::new(Rules::issued_by("prod".parse()?));
 //! let guard = Monitored::new(guard, Arc::clone(&monitor));
 //!
-//! let _ = guard.admit(&"prod:accounts/1:131".parse()?).await?;
+//! guard.admit(&"prod:accounts/1:131".parse()?).await?;
 //! // In observe mode a stale token is admitted and counted.
-//! assert_eq!(guard.admit(&"prod:accounts/1:130".parse()?).await?, Verdict::Admitted);
+//! guard.admit(&"prod:accounts/1:130".parse()?).await?;
 //! assert_eq!((monitor.counts().stale, monitor.counts().overlooked), (1, 1));
 //!
 //! monitor.set_mode(Mode::Enforce);
-//! let refused = guard.admit(&"prod:accounts/1:130".parse()?).await?;
-//! assert!(matches!(refused, Verdict::Stale { .. }));
+//! let refused = guard.admit(&"prod:accounts/1:130".parse()?).await;
+//! assert!(matches!(refused, Err(GuardError::Refused(_))));
 //! println!("{}", openmetrics([&*monitor]));
 //! # Ok(()) }
 //! ```

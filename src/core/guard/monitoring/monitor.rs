@@ -21,7 +21,7 @@ use crate::{
 };
 
 use super::counts::{Counters, Counts, Kind};
-use crate::guard::{Foreign, TokenProblem};
+use crate::guard::{Foreign, Refusal, TokenProblem};
 
 /// The maximum number of issuers whose highest token is stored. A guard with a configured issuer sees only
 /// one.
@@ -188,7 +188,15 @@ impl Monitor {
         self.feedback.send_replace(Some(sequencer.clone()));
     }
 
-    pub(super) fn record_stale(&self, sequencer: &Sequencer, required: TokenValue) -> Mode {
+    /// Counts and logs a refusal, and returns the mode that decides about the call.
+    pub(super) fn record_refusal(&self, sequencer: &Sequencer, refusal: &Refusal) -> Mode {
+        match refusal {
+            Refusal::Stale { required, .. } => self.record_stale(sequencer, *required),
+            Refusal::Foreign(foreign) => self.record_foreign(sequencer, foreign),
+        }
+    }
+
+    fn record_stale(&self, sequencer: &Sequencer, required: TokenValue) -> Mode {
         self.counters.add(Kind::Stale);
         let mode = self.count_rejection();
         warn!(
@@ -203,7 +211,7 @@ impl Monitor {
         mode
     }
 
-    pub(super) fn record_foreign(&self, sequencer: &Sequencer, foreign: &Foreign) -> Mode {
+    fn record_foreign(&self, sequencer: &Sequencer, foreign: &Foreign) -> Mode {
         self.counters.add(Kind::Foreign);
         let mode = self.count_rejection();
         warn!(

@@ -157,8 +157,7 @@ fn check_mark(target: &Target, sequencer: &Sequencer) -> Result<MarkIs, ReplaceE
         }))?,
         mark => mark?,
     };
-    let verdict = Rules::default().judge(sequencer, mark.as_ref());
-    verdict.into_result()?;
+    Rules::default().judge(sequencer, mark.as_ref())?;
     Ok(match mark {
         Some(mark) if mark.token == sequencer.token => MarkIs::Equal,
         _ => MarkIs::Lower,

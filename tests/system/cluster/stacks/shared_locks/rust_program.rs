@@ -149,11 +149,13 @@ async fn fenced<DB: SqlDatabase>(
     held: &Held,
 ) -> Result<Transaction<'static, DB>, Failure> {
     match Box::pin(guard.fenced_all(transaction, held.sequencers())).await {
-        Ok(Ok(transaction)) => Ok(transaction),
-        Ok(Err(refused)) if matches!(refused.refusal, Refusal::Stale { .. }) => {
+        Ok(transaction) => Ok(transaction),
+        Err(SqlError::GroupRefused(refused))
+            if matches!(refused.refusal, Refusal::Stale { .. }) =>
+        {
             Err(failed("stale", refused))
         }
-        Ok(Err(refused)) => Err(failed("foreign", refused)),
+        Err(SqlError::GroupRefused(refused)) => Err(failed("foreign", refused)),
         Err(error @ SqlError::Isolation { .. }) => Err(failed("snapshot", error)),
         Err(error) => Err(other(error)),
     }
