@@ -143,6 +143,7 @@ func TestLeasesHandlesAndGroupsAreFences(t *testing.T) {
 		defer cluster.Close()
 		client := cluster.Client()
 		late := must(client.Lock(f.ctx, "b"))
+		defer late.Unlock(f.ctx) // Otherwise Close would wait for its work.
 		f.expect(fenced.deposit(f.ctx, late), "ok")
 		cluster.Revoke("b")
 		f.expect(client.HoldAll(f.ctx, []string{"b", "a"}, func(ctx context.Context, group *fencepost.Group) error {
