@@ -190,6 +190,10 @@ pub(crate) trait Driver: Syntax {
 
 /// Raises a mark by a conditional `INSERT ... ON CONFLICT`: one statement that checks, raises and locks. If the mark
 /// refuses the token, the statement evaluates `failure`, an expression that fails, with the stored row as `mark`.
+#[allow(
+    dead_code,
+    reason = "a build with a single dialect does not use everything"
+)]
 pub(crate) async fn raise_on_conflict<DB: Driver>(
     connection: &mut DB::Connection,
     marks: &MarksTable,

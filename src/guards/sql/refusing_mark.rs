@@ -39,6 +39,10 @@ impl RefusingMark {
 }
 
 /// Whether a mark has caused this error.
+#[allow(
+    dead_code,
+    reason = "a build with a single dialect does not use everything"
+)]
 pub(crate) fn is_refusal_of_mark(error: &SqlError) -> bool {
     text_after_prefix(error).is_some()
 }
