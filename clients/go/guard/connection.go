@@ -16,7 +16,8 @@ var reserved sync.Map
 
 // reserve runs a block, unless db is a connection in a transaction. It leaves such a transaction as it is.
 func reserve(ctx context.Context, db DB, dialect Dialect, block func() error) error {
-	conn, ok := unwrap(db, "Conn").(*sql.Conn)
+	// With PrepareStmt, GORM embeds the connection as ConnPool.
+	conn, ok := unwrap(unwrap(db, "ConnPool"), "Conn").(*sql.Conn)
 	if !ok {
 		return block()
 	}

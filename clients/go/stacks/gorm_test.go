@@ -2,11 +2,13 @@ package stacks_test
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"testing"
 
 	"fencepost.invalid/fencepost/guard"
 	"fencepost.invalid/stacks/internal/orm"
+	"gorm.io/driver/postgres"
 	"gorm.io/gorm"
 	"gorm.io/plugin/dbresolver"
 )
@@ -69,6 +71,21 @@ func TestGORMConnectionInATransactionIsRefused(t *testing.T) {
 		}), "ok")
 		f.expectState(10, 5)
 	})
+}
+
+func TestConnectionBehindPreparedStatementsOfGORMIsRefused(t *testing.T) {
+	f := newFixture(t, "postgres")
+	pool := must(sql.Open("pgx", f.url))
+	defer pool.Close()
+	conn := must(pool.Conn(f.ctx))
+	defer conn.Close()
+	db := must(gorm.Open(postgres.New(postgres.Config{Conn: conn}), &gorm.Config{PrepareStmt: true, DisableAutomaticPing: true}))
+	f.expect(guard.FencedGORM(f.ctx, db, token(5), depositGORM), "ok")
+	tx := must(conn.BeginTx(f.ctx, nil))
+	defer tx.Rollback()
+	f.expect(depositSQL(tx), "ok")
+	f.expect(guard.FencedGORM(f.ctx, db, token(6), depositGORM), "usage")
+	f.expectState(10, 5)
 }
 
 func TestBothFormsWorkInTheTransactionOfATest(t *testing.T) {
