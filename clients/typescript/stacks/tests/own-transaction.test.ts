@@ -9,6 +9,7 @@ import type { Dialect } from "fencepost/guard";
 import * as onKnex from "fencepost/guard/knex";
 import * as onMysql from "fencepost/guard/mysql2";
 import * as onPg from "fencepost/guard/pg";
+import type { Knex } from "knex";
 import { createConnection } from "mysql2";
 import { Client, Query } from "pg";
 
@@ -18,7 +19,7 @@ import { knexStack } from "../programs/knex.js";
 import { mysql2Stack } from "../programs/mysql2.js";
 import { pgStack } from "../programs/pg.js";
 import { prismaStack } from "../programs/prisma.js";
-import { ADD, database, DIALECTS, fence, stale, undone } from "./support.js";
+import { ADD, database, DIALECTS, fence, stale, undone, wrongUse } from "./support.js";
 
 const OPTIONS = { timeout: 60_000 };
 const ignore = () => {};
@@ -177,6 +178,16 @@ test("pg: a transaction without writes can commit after refusals, but cannot wri
   assert.deepEqual([await balance(), Object.hasOwn(client, "query")], [0, false]);
 });
 
+test("pg: a refusal does not wait for another session's change of the schema", OPTIONS, async (t) => {
+  const { client, knex } = await pgClient(t);
+  await knex.transaction(async (migration) => {
+    await migration.raw("REINDEX TABLE accounts; LOCK TABLE accounts");
+    await client.query("BEGIN; SET LOCAL lock_timeout = '1s'");
+    await assert.rejects(onPg.raiseMark(client, fence(5n)), stale);
+    await client.query("COMMIT");
+  });
+});
+
 test("pg: the server itself fails a commit that the guard does not recognize", OPTIONS, async (t) => {
   const { client, balance } = await pgClient(t);
   await client.query(`BEGIN; ${ADD}`);
@@ -253,5 +264,26 @@ for (const dialect of DIALECTS) {
       onKnex.fenced(trx, fence(6n), () => trx.commit().then(nothing)),
       /already complete/,
     );
+  });
+}
+
+for (const dialect of ["postgres", "mysql"] as const) {
+  test(`Knex (${dialect}): a connection in a transaction is refused, and keeps it`, OPTIONS, async (t) => {
+    const { knex, admit, balance } = await database(t, dialect);
+    await admit(6n);
+    const pool = knex.client as Knex.Client;
+    const connection: unknown = await pool.acquireConnection();
+    const send = (text: string) => knex.raw(text).connection(connection);
+    const add = (token: bigint) =>
+      onKnex.fenced(knex, fence(token), { transaction: { connection } }, (trx) => trx.raw(ADD).then(ignore));
+    try {
+      for (const text of ["BEGIN", ADD]) await send(text);
+      for (const token of [5n, 6n]) await assert.rejects(add(token), wrongUse(/in a transaction already/));
+      await send("ROLLBACK");
+      await add(6n);
+    } finally {
+      await pool.releaseConnection(connection);
+    }
+    assert.equal(await balance(), 1);
   });
 }

@@ -1,11 +1,14 @@
 // Fenced transactions of Knex.
 
+import { promisify } from "node:util";
+
 import type { Knex } from "knex";
 
 import { sharedByCopies } from "../../copies.js";
 import { InvalidArgumentError } from "../../errors.js";
 import { parseBlock, parseMarks } from "../transactions/arguments.js";
 import type { AnyFences, Block, BlockOptions, MarkOptions } from "../transactions/arguments.js";
+import { inUse, pgConnection, type PgClient } from "../transactions/connection.js";
 import { hasRolledBack } from "../transactions/database-errors.js";
 import { surviveDisconnect } from "../transactions/disconnect.js";
 import { inOrder } from "../transactions/gate.js";
@@ -45,6 +48,7 @@ export async function fenced<T>(
     );
   }
 
+  if (settings?.connection && (await isInTransaction(knex, settings.connection as object))) throw inUse();
   const trx = await knex.transaction(settings);
   try {
     // After a failed BEGIN, Knex returns a completed transaction. Only `executionPromise` has the error.
@@ -63,6 +67,16 @@ export async function fenced<T>(
     if (!trx.isCompleted()) await trx.rollback();
     throw error;
   }
+}
+
+/** At Knex's BEGIN, MySQL would commit an open transaction, and PostgreSQL would continue it. SQLite refuses it. */
+async function isInTransaction(knex: Knex, connection: object): Promise<boolean> {
+  const dialect = dialectOf(knex);
+  if (dialect === "postgres") return (await pgConnection(connection as PgClient).state()) !== "idle";
+  if (dialect === "sqlite") return false;
+  // The callback API is common to the drivers mysql and mysql2.
+  const { query } = connection as { query: (text: string, done: (error: unknown, result: unknown) => void) => void };
+  return !mysqlIsIdle([await promisify(query).call(connection, "DO 0")]);
 }
 
 /** Raises the marks for the rest of a transaction, which must not be a nested one. */

@@ -131,10 +131,14 @@ function postgresFailure(wrote: string | undefined): string {
   return `CAST(concat_ws(' ', 'fencepost refuses:', ${fields.join(", ")}) AS BIGINT)`;
 }
 
-/** Returns a condition: the transaction holds a lock for writing on something other than the marks or an index. */
+/**
+ * Returns a condition: the transaction holds a lock for writing on something other than the marks or an index. Without
+ * the CASE, `pg_get_indexdef` would also get other sessions' indexes, and wait for their DDL.
+ */
 function hasWritten(table: string): string {
-  return `EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND relation <> CAST('${table}' AS regclass)
-    AND mode NOT IN ('AccessShareLock', 'RowShareLock', 'SIReadLock') AND pg_get_indexdef(relation) IS NULL)`;
+  return `EXISTS (SELECT FROM pg_catalog.pg_locks WHERE CASE WHEN pid = pg_backend_pid()
+    AND relation <> CAST('${table}' AS regclass) AND mode NOT IN ('AccessShareLock', 'RowShareLock', 'SIReadLock')
+    THEN pg_get_indexdef(relation) IS NULL END)`;
 }
 
 /** Returns a query of PostgreSQL whose value is `false` if the transaction has written nothing but marks. */
