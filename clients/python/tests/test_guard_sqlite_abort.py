@@ -84,6 +84,28 @@ def test_transaction_without_writes_commits_and_stores_nothing(db, begin):
     assert db.execute("SELECT * FROM renamed").fetchall() == [(1,), (2,)]
 
 
+@pytest.mark.parametrize("writes", [True, False])
+def test_loop_over_a_query_outlives_its_refusals(db, writes):
+    db.execute("INSERT INTO entries VALUES (2), (3), (4), (5)")
+    for (key,) in db.execute("SELECT id FROM entries"):
+        db.execute("BEGIN")
+        if writes:
+            db.execute("INSERT INTO scratch VALUES (?)", [key])
+        if key % 2:
+            raise_mark(db, VALID)
+            db.execute("INSERT INTO far VALUES (?)", [key])
+            db.commit()
+            continue
+        refuse(db)
+        with pytest.raises(sqlite3.IntegrityError, match="roll it back"):
+            db.execute("INSERT INTO far VALUES (?)", [key])
+        if writes:
+            with failing_commit():
+                db.commit()
+        db.rollback()
+    assert db.execute("SELECT * FROM far").fetchall() == [(1,), (3,), (5,)]
+
+
 def test_admitted_transaction_can_still_roll_back(db):
     before = content(db)
     db.execute("BEGIN")

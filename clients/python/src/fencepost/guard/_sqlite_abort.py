@@ -4,7 +4,8 @@ Temporary triggers refuse the later writes, and a broken foreign key fails the c
 only the temporary database, so the replacement locks nothing.
 """
 
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 from ._abort import NOTHING_LOST
@@ -13,6 +14,11 @@ from ._cursor import as_texts
 # SQLITE_DBCONFIG_ENABLE_FKEY. Unlike the pragma, it also works inside a transaction.
 _FOREIGN_KEYS = 1002
 _MESSAGE = "fencepost: a refusal or an error has ended this transaction; roll it back"
+_REFUSAL = "fencepost_refusal"
+_CREATE_REFUSAL = (
+    f"CREATE TEMP TABLE IF NOT EXISTS {_REFUSAL}"
+    f" (id PRIMARY KEY, parent REFERENCES {_REFUSAL} DEFERRABLE INITIALLY DEFERRED)"
+)
 
 
 def has_written(connection: Any) -> bool:
@@ -64,20 +70,46 @@ def abort_sqlite(connection: Any, has_written: bool | None) -> None:
         tables = [row[:3] for row in _rows(connection, "PRAGMA table_list")]
     except connection.OperationalError:  # Another writer has locked the database.
         tables = []
-    _rows(connection, "BEGIN")
     # A virtual table cannot have triggers.
     if loses_writes or uses_flag or not tables or any(kind == "virtual" for *_, kind in tables):
+        with _beginning(connection):
+            _rows(connection, _CREATE_REFUSAL)
+            _refuse_writes(connection, tables, f"EXISTS (SELECT 1 FROM temp.{_REFUSAL})")
         _fail_commit(connection)
-        _refuse_writes(connection, tables, "true")
         return
-    _rows(connection, "PRAGMA defer_foreign_keys = ON")
     # The first write of a later transaction disables the triggers for good.
     condition = (
         f"total_changes() = {connection.total_changes:d}"
         " AND (SELECT defer_foreign_keys FROM pragma_defer_foreign_keys)"
     )
-    _refuse_writes(connection, tables, condition)
+    with _beginning(connection):
+        _refuse_writes(connection, tables, condition)
+    _rows(connection, "PRAGMA defer_foreign_keys = ON")
     _rows(connection, f"SAVEPOINT {NOTHING_LOST}")
+
+
+@contextmanager
+def _beginning(connection: Any) -> Iterator[None]:
+    """Encloses the changes of the schema, and begins the replacement.
+
+    Its rollback should remove them, but such a rollback also aborts a query that the application
+    is still reading. In that case they come first, and stay without effect.
+    """
+    if not _has_open_query(connection):
+        _rows(connection, "BEGIN")
+    yield
+    if not connection.in_transaction:
+        _rows(connection, "BEGIN")
+
+
+def _has_open_query(connection: Any) -> bool:
+    """SQLite refuses to delete a collation while any statement is running."""
+    try:
+        connection.create_collation(_REFUSAL, lambda *_: 0)
+        connection.create_collation(_REFUSAL, None)
+    except connection.OperationalError:
+        return True
+    return False
 
 
 def _fail_commit(connection: Any) -> None:
@@ -85,19 +117,14 @@ def _fail_commit(connection: Any) -> None:
     was_on = connection.getconfig(_FOREIGN_KEYS)
     connection.setconfig(_FOREIGN_KEYS, True)
     try:
-        _rows(
-            connection,
-            "CREATE TEMP TABLE fencepost_refusal (id PRIMARY KEY,"
-            " parent REFERENCES fencepost_refusal DEFERRABLE INITIALLY DEFERRED)",
-        )
-        _rows(connection, "INSERT INTO temp.fencepost_refusal VALUES (1, 2)")
+        _rows(connection, f"INSERT INTO temp.{_REFUSAL} VALUES (1, 2)")
     finally:
         connection.setconfig(_FOREIGN_KEYS, was_on)
 
 
 def _refuse_writes(connection: Any, tables: list[list[str]], condition: str) -> None:
     for schema, table, kind in tables:
-        if kind != "table" or table.lower().startswith("sqlite_"):
+        if kind != "table" or table == _REFUSAL or table.lower().startswith("sqlite_"):
             continue
         for event in "INSERT", "UPDATE", "DELETE":
             name = _quote(f"fencepost: {schema}.{table}: {event}")
