@@ -29,7 +29,9 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
+import java.util.function.Supplier;
 import java.util.logging.LogManager;
 import org.hibernate.Session;
 import org.hibernate.SessionFactory;
@@ -63,6 +65,9 @@ class JpaFiltersTest {
 
   @Entity(name = "Buyer")
   @FilterDef(name = "state", parameters = @ParamDef(name = "state", type = String.class))
+  @FilterDef(
+      name = "resolved",
+      parameters = @ParamDef(name = "state", type = String.class, resolver = Resolver.class))
   static class Buyer {
     @Id long id;
     @Version long version;
@@ -71,6 +76,7 @@ class JpaFiltersTest {
 
     @OneToMany(mappedBy = "buyer", cascade = CascadeType.ALL, orphanRemoval = true)
     @Filter(name = "state", condition = "state = :state")
+    @Filter(name = "resolved", condition = "state = :state")
     List<Sale> sales = new ArrayList<>();
 
     @OneToMany(mappedBy = "buyer")
@@ -79,6 +85,15 @@ class JpaFiltersTest {
 
     @OneToOne(mappedBy = "holder")
     Card card;
+  }
+
+  public static class Resolver implements Supplier<String> {
+    static Supplier<String> state;
+
+    @Override
+    public String get() {
+      return state.get();
+    }
   }
 
   @Embeddable
@@ -307,6 +322,27 @@ class JpaFiltersTest {
     });
     assertEquals(5, database.number("SELECT SUM(id) FROM Sale"));
     assertRefused(() -> buyer.sales.clear());
+  }
+
+  @Test
+  void loadsThatAFilterDoesNotAffectCallNoResolver() {
+    var calls = new AtomicInteger();
+    Resolver.state = () -> "call " + calls.incrementAndGet();
+    session.enableFilter("resolved");
+    assertEquals(2, session.find(Shelf.class, 1L).labels.size());
+    assertEquals(2, session.find(Buyer.class, 1L).notes.lines.size());
+    assertEquals(0, calls.get());
+  }
+
+  @Test
+  void resolverMayLoadEntitiesAndItsValueIsKept() {
+    Resolver.state = () -> session.find(Sale.class, 3L).state;
+    session.enableFilter("resolved");
+    Buyer buyer = session.find(Buyer.class, 1L);
+    assertEquals(List.of(1L), ids(buyer.sales));
+    Resolver.state = () -> "paid";
+    visit();
+    fenced(() -> assertEquals(List.of(1L), ids(buyer.sales)));
   }
 
   @Test

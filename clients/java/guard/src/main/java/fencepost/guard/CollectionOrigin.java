@@ -1,6 +1,7 @@
 package fencepost.guard;
 
 import org.hibernate.collection.spi.PersistentCollection;
+import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.persister.collection.CollectionPersister;
 
 /**
@@ -17,7 +18,8 @@ final class CollectionOrigin {
 
   private static final WeakIdentityMap<CollectionOrigin> ALL = new WeakIdentityMap<>();
 
-  private final EnabledFilters filters;
+  private EnabledFilters filters;
+  private boolean isResolved;
   private boolean isComplete;
 
   CollectionOrigin(EnabledFilters filters) {
@@ -51,6 +53,17 @@ final class CollectionOrigin {
 
   void assignTo(PersistentCollection<?> collection) {
     ALL.put(collection, this);
+  }
+
+  /** Only a collection that a filter affects needs the arguments of resolvers. */
+  void assignToLoaded(SessionImplementor session, PersistentCollection<?> collection) {
+    if (!isResolved
+        && session.getLoadQueryInfluencers().hasEnabledFilters()
+        && CollectionReload.persisterOf(session, collection).isAffectedByEnabledFilters(session)) {
+      isResolved = true;
+      filters = EnabledFilters.of(session);
+    }
+    assignTo(collection);
   }
 
   EnabledFilters filters() {

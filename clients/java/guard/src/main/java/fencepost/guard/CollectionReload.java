@@ -206,7 +206,7 @@ record CollectionReload(
     return -1;
   }
 
-  private static CollectionPersister persisterOf(
+  static CollectionPersister persisterOf(
       SessionImplementor session, PersistentCollection<?> collection) {
     return session.getFactory().getMappingMetamodel().getCollectionDescriptor(collection.getRole());
   }

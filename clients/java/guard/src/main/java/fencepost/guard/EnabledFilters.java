@@ -14,23 +14,35 @@ import org.hibernate.internal.FilterImpl;
 record EnabledFilters(Map<String, Map<String, Object>> arguments) {
   static final EnabledFilters NONE = new EnabledFilters(Map.of());
 
+  /** A resolver may load entities, whose listeners must not call it again. */
+  private static final ScopedValue<Boolean> RESOLVING = ScopedValue.newInstance();
+
+  /** Also asks the filters' resolvers. They are the application's code, and may run queries. */
   static EnabledFilters of(SessionImplementor session) {
+    return read(session, !RESOLVING.isBound());
+  }
+
+  static EnabledFilters withoutResolvers(SessionImplementor session) {
+    return read(session, false);
+  }
+
+  private static EnabledFilters read(SessionImplementor session, boolean resolves) {
     if (!session.getLoadQueryInfluencers().hasEnabledFilters()) {
       return NONE;
     }
     var arguments = new HashMap<String, Map<String, Object>>();
     for (String name : session.getLoadQueryInfluencers().getEnabledFilterNames()) {
-      arguments.put(name, argumentsOf((FilterImpl) session.getEnabledFilter(name)));
+      arguments.put(name, argumentsOf((FilterImpl) session.getEnabledFilter(name), resolves));
     }
     return new EnabledFilters(arguments);
   }
 
-  private static Map<String, Object> argumentsOf(FilterImpl filter) {
+  private static Map<String, Object> argumentsOf(FilterImpl filter, boolean resolves) {
     var arguments = new HashMap<String, Object>(filter.getParameters());
     for (String name : filter.getFilterDefinition().getParameterNames()) {
       if (arguments.get(name) instanceof Collection<?> values) {
         arguments.put(name, new ArrayList<>(values));
-      } else if (!arguments.containsKey(name)) {
+      } else if (resolves && !arguments.containsKey(name)) {
         arguments.computeIfAbsent(name, absent -> resolve(filter, name));
       }
     }
@@ -41,7 +53,7 @@ record EnabledFilters(Map<String, Map<String, Object>> arguments) {
   private static Object resolve(FilterImpl filter, String name) {
     try {
       Supplier<?> resolver = filter.getFilterDefinition().getParameterResolver(name);
-      return resolver == null ? null : resolver.get();
+      return resolver == null ? null : ScopedValue.where(RESOLVING, true).call(resolver::get);
     } catch (RuntimeException e) {
       return null;
     }

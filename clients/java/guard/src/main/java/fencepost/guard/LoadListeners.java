@@ -153,7 +153,7 @@ final class LoadListeners {
         unloaded.add(key);
       }
     }
-    var origin = new CollectionOrigin(EnabledFilters.of(session));
+    var origin = new CollectionOrigin(EnabledFilters.withoutResolvers(session));
     loads.current = new Load(origin, unloaded, loads.current);
   }
 
@@ -170,7 +170,7 @@ final class LoadListeners {
       if (CollectionOrigin.wasWithheld(collection)) {
         CollectionReload.withhold(session, collection);
       } else {
-        load.origin().assignTo(collection);
+        load.origin().assignToLoaded(session, collection);
       }
     }
   }
@@ -198,8 +198,10 @@ final class LoadListeners {
     findLoaded(
         session, persister.getPropertyTypes(), persister.getValues(event.getEntity()), collections);
     for (PersistentCollection<?> collection : collections) {
-      (load == null ? new CollectionOrigin(EnabledFilters.of(session)) : load.origin())
-          .assignTo(collection);
+      (load == null
+              ? new CollectionOrigin(EnabledFilters.withoutResolvers(session))
+              : load.origin())
+          .assignToLoaded(session, collection);
     }
   }
 
