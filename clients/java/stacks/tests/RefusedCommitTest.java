@@ -146,6 +146,31 @@ class RefusedCommitTest {
   }
 
   @Test
+  void refusalDoesNotWaitForAnotherSessionsChangeOfTheSchema() throws Exception {
+    open("postgresql");
+    try (Connection migration = database.connect()) {
+      migration.setAutoCommit(false);
+      Database.execute(migration, "REINDEX TABLE accounts; LOCK TABLE accounts");
+      for (Runnable refusal : List.<Runnable>of(() -> refuse(token(5)), this::refuseIssuer)) {
+        Database.execute(connection, "SET LOCAL lock_timeout = '1s'");
+        refusal.run();
+        connection.commit();
+      }
+    }
+  }
+
+  @Test
+  void sqliteKeepsItsJournalModeAfterAnErrorHasEndedTheTransaction() throws Exception {
+    open("sqlite&journal_mode=DELETE");
+    String conflict = "INSERT OR ROLLBACK INTO accounts SELECT * FROM accounts";
+    assertThrows(SQLException.class, () -> Database.execute(connection, conflict));
+    guard.raiseMark(connection, token(6));
+    try (var statement = connection.createStatement()) {
+      assertEquals("delete", statement.executeQuery("PRAGMA journal_mode").getString(1));
+    }
+  }
+
+  @Test
   void sqliteKeepsItsSettingForForeignKeys() throws Exception {
     open("sqlite");
     Database.add(connection, 1);

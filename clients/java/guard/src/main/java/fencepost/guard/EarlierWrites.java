@@ -13,11 +13,14 @@ final class EarlierWrites {
   /** For a transaction in which a block or Spring stops the commit after any refusal. */
   static final EarlierWrites IRRELEVANT = new EarlierWrites(null);
 
-  /** A write keeps a lock on its table. The argument is the table of marks. */
+  /**
+   * A write keeps a lock on its table. The argument is the table of marks. Without the CASE,
+   * pg_get_indexdef would also get other sessions' indexes, and wait for their DDL.
+   */
   private static final String POSTGRES_WROTE =
-      "EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND relation <> %s"
-          + " AND mode NOT IN ('AccessShareLock', 'RowShareLock', 'SIReadLock')"
-          + " AND pg_get_indexdef(relation) IS NULL)";
+      "EXISTS (SELECT FROM pg_catalog.pg_locks WHERE CASE WHEN pid = pg_backend_pid()"
+          + " AND relation <> %s AND mode NOT IN ('AccessShareLock', 'RowShareLock', 'SIReadLock')"
+          + " THEN pg_get_indexdef(relation) IS NULL END)";
 
   /** The cursor stands for the writes that an earlier refusal has undone. */
   private static final String POSTGRES_QUERY =

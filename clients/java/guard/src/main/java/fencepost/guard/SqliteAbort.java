@@ -56,7 +56,10 @@ final class SqliteAbort {
     }
     // Inside a transaction, a change to or from WAL is an error, so the mode stays as it is.
     try {
-      value(connection, pragma + (mode.equals("wal") ? " = delete" : " = wal"));
+      String other = mode.equals("wal") ? " = delete" : " = wal";
+      if (!value(connection, pragma + other).equals(mode)) {
+        value(connection, pragma + " = " + mode); // An error had ended the transaction.
+      }
       return false;
     } catch (SQLException e) {
       return String.valueOf(e.getMessage()).contains("wal mode from within a transaction");
