@@ -57,6 +57,20 @@ class JdbcTest {
   }
 
   @Test
+  void blockLeavesATransactionThatSqlHasBegun() throws Exception {
+    open("postgresql");
+    try (Connection connection = database.connect()) {
+      Database.execute(connection, "BEGIN");
+      Database.add(connection, 1);
+      assertThrows(
+          TransactionMisuseException.class, () -> guard.fenced(connection, token(5), c -> {}));
+      assertEquals(100, database.balance());
+      Database.execute(connection, "COMMIT");
+    }
+    assertEquals(101, database.balance());
+  }
+
+  @Test
   void refusesTransactionReplay() throws Exception {
     open("mariadb&transactionReplay=false");
     database.deposit(token(5));

@@ -5,11 +5,13 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import fencepost.guard.JdbcGuard;
 import fencepost.guard.OldSnapshotException;
 import fencepost.guard.SpringGuard;
 import fencepost.guard.StaleTokenException;
 import java.sql.SQLException;
 import java.util.List;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -17,6 +19,7 @@ import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 
@@ -98,6 +101,21 @@ class SpringJdbcTest extends SpringCases {
         };
     assertThrows(StaleTokenException.class, () -> service.required(swallowing));
     assertEquals(110, database.balance());
+  }
+
+  @ParameterizedTest
+  @MethodSource("drivers")
+  void jdbcGuardLeavesSpringsTransactionAlone(String driver) throws Throwable {
+    open(driver);
+    var source = new TransactionAwareDataSourceProxy(context.getBean(DataSource.class));
+    Executable block = () -> new JdbcGuard().fenced(source, token(5), c -> Database.add(c, 10));
+    service.required(() -> {
+      write();
+      assertMisuse("use SpringGuard", block);
+      assertEquals(100, database.balance());
+    });
+    block.execute();
+    assertEquals(111, database.balance());
   }
 
   @Test

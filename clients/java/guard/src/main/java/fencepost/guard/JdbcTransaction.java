@@ -47,6 +47,7 @@ final class JdbcTransaction {
   /** Runs the block in a new transaction. The source may be null. */
   static <T, E extends Exception> T run(
       DataSource source, Connection connection, JdbcGuard.Call<T, E> block) throws SQLException, E {
+    OpenTransactions.refuse(source, connection);
     boolean autoCommit = connection.getAutoCommit();
     var transaction = new JdbcTransaction(source, connection);
     T result;
