@@ -67,6 +67,7 @@ CUSTOMERS = select(Customer).order_by(Customer.id)
 FIRST = CUSTOMERS.where(Customer.id == 1)
 JOINED = FIRST.join(Customer.orders).where(UNPAID).options(orm.contains_eager(Customer.orders))
 SELECTED = FIRST.options(orm.selectinload(Customer.orders.and_(UNPAID)))
+CRITERIA = FIRST.options(orm.selectinload(Customer.orders), orm.with_loader_criteria(Order, UNPAID))
 LOADERS = ["selectinload", "joinedload", "subqueryload", "lazyload", "immediateload"]
 ALIAS = orm.aliased(Order)
 SUBSET = orm.aliased(Order, select(Order).where(UNPAID).subquery())
@@ -650,14 +651,73 @@ def test_options_of_another_object_do_not_replace_the_filter(
 
 
 @only("sqlite")
-def test_option_of_a_query_in_the_block_replaces_the_filter(engine: Engine) -> None:
+def test_filter_of_a_query_in_the_block_replaces_the_old_one(engine: Engine) -> None:
     with Session(engine) as session:
         customer = load(session, JOINED)
         for token in 5, 6:
             raise_mark(session, fence(token))
             if token == 5:
-                load(session, FIRST.options(orm.selectinload(Customer.orders)))
+                load(session, selected(1))
+            assert orders(customer) == [2]
+
+
+@only("sqlite")
+@pytest.mark.parametrize("query", [SELECTED, JOINED, CRITERIA], ids=["and_", "join", "criteria"])
+@pytest.mark.parametrize("loader", LOADERS[:3])
+def test_unfiltered_query_in_the_block_widens_only_if_it_overwrites(
+    session: Session, query: Any, loader: str
+) -> None:
+    customer = load(session, query)
+    whole = FIRST.options(getattr(orm, loader)(Customer.orders))
+    with fenced(session, fence(5)):
+        load(session, whole)
+        assert orders(customer) == [1, 3]
+        load(session, whole.execution_options(populate_existing=True))
+        assert orders(customer) == [1, 2, 3]
+
+
+@only("sqlite")
+@pytest.mark.parametrize(
+    "prepare",
+    [lambda session: by_hand(session, 1), with_options(orm.lazyload(Customer.orders.and_(UNPAID)))],
+    ids=["lost", "never loaded"],
+)
+def test_unfiltered_query_in_the_block_fills_a_value_that_is_not_kept(
+    engine: Engine, prepare: Callable[[Session], Any]
+) -> None:
+    with Session(engine) as session:
+        customer = prepare(session)
+        with fenced(session, fence(5)):
+            load(session, FIRST.options(orm.selectinload(Customer.orders)))
             assert orders(customer) == [1, 2, 3]
+
+
+@only("sqlite")
+@pytest.mark.parametrize("query", [SELECTED, JOINED, CRITERIA], ids=["and_", "join", "criteria"])
+@pytest.mark.parametrize("is_detached", [False, True])
+def test_merge_replaces_only_the_filtered_members(
+    db: Database, engine: Engine, session: Session, query: Any, is_detached: bool
+) -> None:
+    copy = Customer(id=1)
+    if is_detached:  # The merge copies its loaders.
+        with Session(engine) as earlier:
+            options = orm.defer(Customer.credit), orm.selectinload(Customer.orders.and_(UNPAID))
+            copy = load(earlier, FIRST.options(*options))
+    copy.orders = []
+    customer = load(session, query)
+    with fenced(session, fence(5)):
+        assert session.merge(copy) is customer
+    assert stored(db) == [2]
+
+
+@only("sqlite")
+def test_merge_that_drops_the_criteria_does_not_widen_their_value(session: Session) -> None:
+    customer = load(session, CRITERIA)
+    with fenced(session, fence(5)):
+        session.merge(Customer(id=1))
+        assert orders(customer) == [1, 3]
+        with refused("Customer.orders"), fenced(session, fence(5, "other")):
+            orders(customer)
 
 
 @only("sqlite")

@@ -22,7 +22,7 @@ from sqlalchemy.orm import InstanceState, LoaderCallableStatus, Mapper, Session
 from sqlalchemy.orm.attributes import instance_state
 
 from .._errors import TransactionError
-from ._filters import note_merged
+from ._filters import before_merge, note_merged
 from ._fingerprints import has_changed
 from ._watch import watch_of
 
@@ -120,6 +120,7 @@ def _on_attached(session: Session, instance: object) -> None:
 @wraps(_merge)
 def _watched_merge(session: Session, state: InstanceState[Any], *rest: Any, **more: Any) -> Any:
     """No event shows the source of a merge. This method runs for each object of its cascade."""
+    before_merge(session, state, load=more["load"])
     merged = _merge(session, state, *rest, **more)
     if (target := instance_state(merged)) is state:
         return merged

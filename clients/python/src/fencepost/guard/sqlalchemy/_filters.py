@@ -5,7 +5,7 @@ expiry, SQLAlchemy would load all orders. So the guard notes the query of each f
 runs it again when the application uses the value. If that does not load the value, its use fails,
 unless the filter makes no difference.
 
-A value loses its note when the application expires it, or loads it again with an option. From then
+A value loses its note when the application expires it, or loads it with another filter. From then
 on, it is what it would be without the guard.
 """
 
@@ -34,6 +34,8 @@ from sqlalchemy.orm.collections import collection_adapter
 from .._errors import TransactionError
 from ._sources import Load, Source, has_options, is_implicit, loads_of
 
+# This also loads a relationship with lazy="raise".
+FORCED_LOAD = PassiveFlag.PASSIVE_OFF | PassiveFlag.NO_RAISE
 # An attribute of the state, with a `_Note` for each name.
 _NOTES = "fencepost_filters"
 _NO_NOTES: Mapping[str, Any] = {}
@@ -50,6 +52,7 @@ class _Note:
     # While the guard has expired the value: the loaded columns of each member, by its key.
     members: dict[object, dict[str, object]] | None = None
     is_refused: bool = False
+    was_loaded: bool = True
 
     @property
     def is_expired(self) -> bool:
@@ -104,7 +107,7 @@ def _expired_notes(state: InstanceState[Any]) -> Iterator[tuple[str, _Note]]:
         elif note and note.is_expired:
             yield name, note
         elif note and name in state.callables:  # `lazyload` has criteria, and has not run yet.
-            yield name, _Note(note.source, {})
+            yield name, _Note(note.source, {}, was_loaded=False)
 
 
 def _members(state: InstanceState[Any], name: str) -> dict[object, dict[str, object]]:
@@ -239,7 +242,7 @@ def note_loaded(state: InstanceState[Any], context: Any, names: Collection[str] 
         if names is not None and name not in names:
             continue
         note, load = _notes(state).get(name), loads.get(name)
-        if note and note.is_expired and not _may_fill(state, context, note, load):
+        if note and note.is_expired and not _may_fill(state, name, context, load):
             _take_back(state, context, name, names)
         elif load:
             source = load.source
@@ -252,24 +255,38 @@ def note_loaded(state: InstanceState[Any], context: Any, names: Collection[str] 
             _set_note(state, name, _Note(source) if source else None)
 
 
-def _may_fill(state: InstanceState[Any], context: Any, note: _Note, load: Load | None) -> bool:
+def _may_fill(state: InstanceState[Any], name: str, context: Any, load: Load | None) -> bool:
     """Returns whether a query may load a value that the guard has expired."""
-    run = _running.get()
+    run, note = _running.get(), _notes(state)[name]
     if load is None:
         return note.source is None
     if run and note.source:
         return load.source is not None and run.source is note.source
     is_new_query = not run and not is_implicit(context)
     if note.source:
-        return is_new_query and load.is_explicit
+        if not (is_new_query and load.is_explicit):
+            return False
+        # An unfiltered query would widen a loaded value, so it only replaces one that is lost.
+        is_kept = note.was_loaded and not note.is_refused and note.source.can_run()
+        return load.source is not None or not is_kept
     if load.source:
         return is_new_query
-    return (is_new_query and load.is_explicit) or _has_all(context, _kept_criteria(state))
+    if is_new_query and load.is_explicit and not _has_criteria_for(state, name):
+        return True
+    return _has_all(context, _kept_criteria(state))
 
 
-def _kept_criteria(state: InstanceState[Any]) -> list[object]:
+def _kept_criteria(state: InstanceState[Any]) -> list[LoaderCriteriaOption]:
     """Returns the `with_loader_criteria` that SQLAlchemy applies to the object's lazy loads."""
     return [option for option in state.load_options if isinstance(option, LoaderCriteriaOption)]
+
+
+def _has_criteria_for(state: InstanceState[Any], name: str) -> bool:
+    """Returns whether the kept criteria are what filters a relationship's lazy load."""
+    relationship = state.mapper.relationships.get(name)
+    if relationship is None or relationship.direction is MANYTOONE:
+        return False
+    return any(relationship.mapper in option._all_mappers() for option in _kept_criteria(state))
 
 
 def _has_all(context: Any, options: Sequence[object]) -> bool:
@@ -285,6 +302,26 @@ def _take_back(
     if isinstance(names, set):  # In other queries, they fill the attributes in this set.
         names.discard(name)
     _add_loaders(state)
+
+
+def before_merge(session: Session, source: InstanceState[Any], *, load: bool) -> None:
+    """A merge replaces the options and loaders of its target, so use their filters first."""
+    key = source.key or source.mapper.identity_key_from_instance(source.obj())
+    if (row := session.identity_map.get(key)) is None:
+        return
+    target = attributes.instance_state(row)
+    for name, relationship in target.mapper.relationships.items():
+        note, is_merged = _notes(target).get(name), name in source.dict
+        loses_criteria = (
+            not (note and note.source)
+            and not _kept_criteria(source)
+            and _has_criteria_for(target, name)
+        )
+        is_read = load and is_merged and relationship.uselist and relationship.cascade.merge
+        if note and note.is_expired and (is_read or loses_criteria):
+            target.get_impl(name).get(target, target.dict, FORCED_LOAD)
+        if loses_criteria and name in target.dict:
+            _set_note(target, name, _Note(_UNKNOWN))
 
 
 def note_merged(source: InstanceState[Any], target: InstanceState[Any], *, load: bool) -> None:

@@ -7,14 +7,11 @@ from typing import Any
 
 from sqlalchemy import Executable, select
 from sqlalchemy.exc import InvalidRequestError
-from sqlalchemy.orm import InstanceState, PassiveFlag, Session
+from sqlalchemy.orm import InstanceState, Session
 
 from .._errors import TransactionError
-from ._filters import expire_all, expired_names, load_filtered, own_queries
+from ._filters import FORCED_LOAD, expire_all, expired_names, load_filtered, own_queries
 from ._sources import in_batches, is_complete
-
-# This also loads a relationship with lazy="raise".
-_LOAD = PassiveFlag.PASSIVE_OFF | PassiveFlag.NO_RAISE
 
 
 def reload(session: Session) -> None:
@@ -37,7 +34,7 @@ def reload(session: Session) -> None:
             for name in names & {*state.mapper.relationships.keys(), *expired_names(state)}:
                 # A value that has lost its filter raises its error again when it is used.
                 with suppress(InvalidRequestError, TransactionError):
-                    state.get_impl(name).get(state, state.dict, _LOAD)
+                    state.get_impl(name).get(state, state.dict, FORCED_LOAD)
 
 
 def _batch_queries(states: Sequence[InstanceState[Any]]) -> Iterator[Executable]:

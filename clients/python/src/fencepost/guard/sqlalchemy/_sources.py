@@ -42,6 +42,9 @@ class Source:
     execution_options: Mapping[str, Any] = field(default_factory=dict)
     bind_arguments: Mapping[str, Any] = field(default_factory=dict)
 
+    def can_run(self) -> bool:
+        return bool(self.root and self._by_keys is not None) or _only_reads(self.statement)
+
     def run(self, session: Session, states: Sequence[InstanceState[Any]]) -> bool:
         """Loads the expired attributes of these objects. Returns whether there was a query."""
         queries: list[Select[Any]] = []
