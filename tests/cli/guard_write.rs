@@ -190,6 +190,7 @@ async fn input_from_a_replaced_version_of_the_file_is_refused() {
         ("<report", "link -- cat", "standard input"),
         ("3<report", "report -- sh -c 'cat <&3'", "file descriptor 3"),
         ("3<report", "report -- cat /dev/fd/3", "file descriptor 3"),
+        ("<>report", "report -- cat", "standard input"),
     ] {
         let script = format!(
             "trap 'rm link' EXIT; ln -s report link; $WRITE report -- echo old
@@ -220,6 +221,8 @@ async fn other_input_is_accepted() {
         r#"TMPDIR=$PWD; $WRITE report -- tail -1 <<<"$(seq 99999; echo new)""#,
         "{ $WRITE report -- echo newer; $WRITE report -- sed s/er// report; } 3<report",
         "{ read _; $WRITE report -- echo newer; $WRITE report -- sed s/er// report; } <report",
+        "{ $WRITE report -- echo newer; $WRITE report -- echo new; } 9>report",
+        "{ $WRITE report -- echo newer; $WRITE report -- sh -c 'echo new; echo log >&2'; } 2>>report",
     ] {
         let script = format!("$WRITE report -- echo old; {script}");
         file.expect(0, 6, &script).await;

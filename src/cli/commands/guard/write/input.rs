@@ -33,6 +33,7 @@ impl ReplacedInputs {
         let entries = fs::read_dir("/proc/self/fd").into_iter().flatten();
         let replaced = entries
             .flatten()
+            .filter(|entry| !is_write_only(entry))
             .filter(|entry| is_replaced_version(&entry.path(), file) == Some(true));
         let inputs = replaced.map(|entry| {
             let descriptor = entry.file_name().to_string_lossy().into_owned();
@@ -64,6 +65,12 @@ impl ReplacedInputs {
             "Let the command open the file: remove the redirection and pass the file's name, or put it inside `sh -c '...'`.",
         ))
     }
+}
+
+/// The link of a descriptor has the permissions with which the file was opened.
+fn is_write_only(descriptor: &fs::DirEntry) -> bool {
+    let link = descriptor.metadata();
+    link.is_ok_and(|link| link.mode() & 0o400 == 0)
 }
 
 /// Returns `None` for an empty file, because a read without bytes causes no event.
