@@ -98,6 +98,15 @@ def test_right_to_set_a_parameter_is_enough(shop):
     assert_like_the_application(shop, 6, "shop.region")
 
 
+def test_setting_of_a_loaded_extension_needs_no_superuser(shop):
+    name, load = "pg_trgm.similarity_threshold", "SELECT similarity('a', 'b')"
+    shop.set_up().sql("CREATE EXTENSION pg_trgm")
+    shop.admin(f"{load}; ALTER ROLE {shop.app} SET {name} = 0.5")
+    assert_refused(shop, 5, f"in {name}", "call one of its functions")
+    shop.admin(f"{load}; {shop.script()}")
+    assert_like_the_application(shop, 5, name)
+
+
 def test_settings_that_need_no_copy_stop_nothing(shop):
     shop.sql(f"ALTER DATABASE {shop.database} SET shop.tenant = 'north'; ALTER ROLE {shop.app} SET shop.tenant = 'north'")
     for setting in [
