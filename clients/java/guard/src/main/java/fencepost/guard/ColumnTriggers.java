@@ -8,8 +8,9 @@ import java.util.Collection;
 
 /**
  * Checks that a table has the triggers of {@code fencepost guard sql --table}. Without them, an ORM
- * that saves a loaded row writes its old mark back, and a stale token passes again. See "Require
- * the triggers" in docs/reference/sql.md.
+ * that saves a loaded row writes its old mark back, and a stale token passes again.
+ *
+ * <p>See "Require the triggers" in docs/reference/sql.md.
  */
 record ColumnTriggers(Dialect dialect, String table, String column) {
   private static final String POSTGRESQL_TRIGGER =
