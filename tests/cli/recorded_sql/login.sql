@@ -475,7 +475,8 @@ BEGIN
             MESSAGE = concat('fencepost: the job could see other data than ', app_role::regrole, ', because the login differs from that role in ',
               array_to_string(different, ', ')),
             HINT = 'Apply the script of fencepost guard sql --login as a role that may change these settings. '
-              || 'A custom setting needs a superuser, or GRANT SET ON PARAMETER.';
+              || 'A custom setting needs a superuser, or GRANT SET ON PARAMETER. '
+              || 'For a setting of an extension, first call one of its functions in the same session.';
         END IF;
       END;
     END;
