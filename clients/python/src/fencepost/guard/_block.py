@@ -18,7 +18,7 @@ UNKNOWN_OWNER = (
 )
 NOT_COMMITTED = (
     "the fenced transaction was not committed, because a refusal, an error or a rollback had"
-    " ended it; let errors leave the block"
+    " ended it; let errors leave the block, or roll back after them"
 )
 NEEDS_ROLLBACK = (
     "the transaction was not committed, because a refusal or an error has ended it;"

@@ -186,7 +186,8 @@ def _load(name: str, state: InstanceState[Any], passive: PassiveFlag) -> Any:
         note.is_refused = True
     raise TransactionError(
         f"{state.class_.__name__}.{name} was loaded before the mark was raised, and the guard"
-        " cannot load it again with the same filter; load it after the call"
+        " cannot load it again with the same filter; run its query inside the fenced block,"
+        " or after `raise_mark`"
     )
 
 
