@@ -7,7 +7,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from measure import Case, compare
 from sqlalchemy import JSON, ForeignKey, create_engine, insert, select
 from sqlalchemy.orm import (
     DeclarativeBase,
@@ -18,6 +17,8 @@ from sqlalchemy.orm import (
     relationship,
     selectinload,
 )
+
+from measure import Case, compare
 
 ROWS = 100
 QUERIES = 10
