@@ -37,13 +37,12 @@ mod watchdog;
 
 use std::{env, ffi::OsString, io::Write as _, time::Duration};
 
-use fencepost::Client;
 use fencepost_core::{
     grant::Ttl,
     resource::{Holder, ResourceName},
     slew::SlewDetector,
 };
-use futures_util::future::join_all;
+use lease_end::JobEnd;
 use maximum::Maximum;
 use rustix::process::Signal;
 use signals::Signals;
@@ -53,7 +52,6 @@ use terminal::Terminal;
 use crate::output::console;
 use crate::output::exit::{self, Failure, HOLD_FAILED, HOLD_UNAVAILABLE, NOT_HELD};
 use crate::session::caller::{self, Caller};
-use crate::session::shared_lock::Side;
 use crate::session::{connection, tickets};
 use crate::text::duration;
 
@@ -132,8 +130,6 @@ Examples:
   fencepost hold --resume - -- ./rebuild < ticket   # also works through ssh
   fencepost hold db-migration --ttl 10s -- sh -c 'migrate --token \"$FENCEPOST_TOKEN\"'";
 
-const QUEUE_CLEANUP_WAIT: Duration = Duration::from_secs(1);
-
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 #[command(
@@ -211,40 +207,6 @@ pub(crate) struct Args {
     /// Command to run, with its arguments
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
-}
-
-impl Args {
-    /// The name under which this command acquires the resource.
-    fn holder(&self, client: &Client) -> Holder {
-        match &self.holder {
-            Some(name) if self.take_over => name.clone(),
-            name => client.unique_holder(name.as_ref()),
-        }
-    }
-
-    /// The name of the semaphore and the number of its slots, if the command holds a slot.
-    fn semaphore(&self) -> Option<(&ResourceName, u32)> {
-        self.resources.first().zip(self.slots)
-    }
-
-    fn side(&self) -> Option<Side> {
-        match (self.shared, self.exclusive) {
-            (true, _) => Some(Side::Shared),
-            (_, true) => Some(Side::Exclusive),
-            _ => None,
-        }
-    }
-
-    /// The name of the shared lock and the side, if the command holds one.
-    fn shared_lock(&self) -> Option<(&ResourceName, Side)> {
-        self.resources.first().zip(self.side())
-    }
-
-    /// The TTL of the lease. It covers `--at-least` from the start, in case this machine crashes.
-    fn lease(&self) -> Ttl {
-        let ttl = self.ttl.unwrap_or(maximum::default_ttl(self.at_most));
-        self.at_least.map_or(ttl, |at_least| at_least.max(ttl))
-    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -366,38 +328,12 @@ async fn hold(
     let maximum = Maximum::new(held_since, args.at_most);
     let command = &args.command;
     let outcome = supervisor::run(command, client, &locks, times, maximum, terminal, signals).await;
-    let allows_retry = !args.keep_after_failure && outcome.as_ref().is_ok_and(|it| it.has_failed);
-    let at_least = args.at_least.filter(|_| !allows_retry);
-    let at_least = at_least.map_or(Duration::ZERO, Ttl::as_duration);
-    let rest = at_least.saturating_sub(client.now().since(held_since));
-    let names = locks.names();
-    let remaining = locks.all().iter().map(|lock| lock.remaining()).max();
-    let end_lease = async |held| match outcome {
-        Ok(_) if rest.is_zero() => lease_end::release(held).await,
-        Ok(_) => lease_end::release_after(rest, client, held).await,
-        Err(_) => {
-            lease_end::leave(held);
-            Ok(())
-        }
+    let end = match &outcome {
+        Ok(outcome) if outcome.has_failed => JobEnd::Failed,
+        Ok(_) => JobEnd::Succeeded,
+        Err(_) => JobEnd::StillRuns,
     };
-    // The last one first, so that the next holder of the first usually finds the others free.
-    let mut was_held = Ok(());
-    let lease_ends = async {
-        let ends = join_all(locks.into_vec().into_iter().rev().map(&end_lease)).await;
-        was_held = ends.into_iter().collect();
-        if args.slots.is_some() {
-            // After a short command, the hold may still be leaving the queue.
-            let _ = tokio::time::timeout(QUEUE_CLEANUP_WAIT, client.finish()).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = lease_ends => {}
-        () = signals.recv_second_terminating() => print_notice(&format!(
-            "interrupted before the release: {names} may stay locked for {}",
-            duration::human(remaining.unwrap_or_default())
-        )),
-    }
+    let was_held = lease_end::end_leases(locks, end, held_since, &args, client, signals).await;
     Ok(outcome.and_then(|outcome| outcome.result).and(was_held))
 }
 

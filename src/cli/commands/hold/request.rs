@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use fencepost::{Client, HeldBy, HoldError, ResumeError, TicketRefusedReason};
 use fencepost_core::{
-    grant::{EndedHow, LeftHow},
+    grant::{EndedHow, LeftHow, Ttl},
     resource::{Holder, ResourceName},
     token::Token,
 };
 use serde::Serialize;
 
 use super::locks::Locks;
-use super::{Args, print_notice, shared_lock};
+use super::{Args, maximum, print_notice, shared_lock};
 use crate::output::exit::{self, Failure, NOT_HELD};
 use crate::output::json::{HeldJson, HolderJson, LeftJson};
 use crate::session::caller::{Caller, NextStep};
@@ -25,6 +25,40 @@ use crate::text::shell::quote;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 const DID_NOT_RUN: &str = "The command did not run.";
+
+impl Args {
+    /// The name under which this command acquires the resource.
+    pub(super) fn holder(&self, client: &Client) -> Holder {
+        match &self.holder {
+            Some(name) if self.take_over => name.clone(),
+            name => client.unique_holder(name.as_ref()),
+        }
+    }
+
+    /// The name of the semaphore and the number of its slots, if the command holds a slot.
+    pub(super) fn semaphore(&self) -> Option<(&ResourceName, u32)> {
+        self.resources.first().zip(self.slots)
+    }
+
+    pub(super) fn side(&self) -> Option<Side> {
+        match (self.shared, self.exclusive) {
+            (true, _) => Some(Side::Shared),
+            (_, true) => Some(Side::Exclusive),
+            _ => None,
+        }
+    }
+
+    /// The name of the shared lock and the side, if the command holds one.
+    pub(super) fn shared_lock(&self) -> Option<(&ResourceName, Side)> {
+        self.resources.first().zip(self.side())
+    }
+
+    /// The TTL of the lease. It covers `--at-least` from the start, in case this machine crashes.
+    pub(super) fn lease(&self) -> Ttl {
+        let ttl = self.ttl.unwrap_or(maximum::default_ttl(self.at_most));
+        self.at_least.map_or(ttl, |at_least| at_least.max(ttl))
+    }
+}
 
 /// Acquires the resources. The inner error is a refusal, and has the exit code of `hold`.
 pub(super) async fn acquire(
