@@ -69,8 +69,8 @@ func (e *textError) Unwrap() error {
 // InvalidError reports a bad argument or setting. Nothing was sent.
 type InvalidError struct {
 	// Field is "resource", "resources", "prefix", "slots", "work", "options", "ttl", "wait", "atLeast",
-	// "atMost", "keepAfterFailure", "timeout", "owner", "keep", "notice", "lease", "ticket", "clock", "fence",
-	// "token", "issuer", a field of [Config], or an environment variable.
+	// "atMost", "keepAfterFailure", "releaseOnMarkFailed", "timeout", "owner", "keep", "notice", "lease", "ticket",
+	// "clock", "fence", "token", "issuer", a field of [Config], or an environment variable.
 	Field  string
 	Reason string
 }

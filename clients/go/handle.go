@@ -16,7 +16,8 @@ type Handle struct {
 }
 
 // Lock is [Client.Hold] for code that locks and unlocks in separate places. It has the same options
-// and errors. ctx limits only the acquisition.
+// and errors. ctx limits only the acquisition. [WithAtLeast] also needs [WithReleaseOnMarkFailed] or
+// [WithKeepAfterFailure], because a handle cannot see whether the work has failed.
 //
 // The client renews the lease until [Handle.Unlock] or the time of [WithAtMost], even if the program
 // drops the handle. [Client.Close] treats it as running work, so unlock first.
@@ -29,6 +30,15 @@ func (c *Client) Lock(ctx context.Context, resource string, options ...Option) (
 }
 
 func (h *hold) newHandle(ctx context.Context, resource string, acquire func(context.Context) error) (*Handle, error) {
+	if h.atLeast != 0 && !h.releaseOnMarkFailed && !h.keepAfterFailure {
+		withWork := "Hold"
+		if h.resumes {
+			withWork = "Resume"
+		}
+		return nil, invalid("atLeast", "a handle cannot see that its job has failed, so the retry would be skipped: "+
+			"pass the job to %s, or add WithReleaseOnMarkFailed and call MarkFailed after a failure, "+
+			"or add WithKeepAfterFailure if the job must never repeat", withWork)
+	}
 	if err := h.lock(ctx, context.WithoutCancel(ctx), resource, acquire); err != nil {
 		return nil, err
 	}
@@ -44,7 +54,7 @@ func (h *Handle) Context() context.Context { return h.hold.held }
 
 // Unlock releases the lock, even if ctx has ended. It returns nil, or an error that wraps [ErrLost]
 // if the lock was lost before. It may be called repeatedly. If the work has failed, first call
-// [Lease.MarkFailed], or [WithAtLeast] keeps the lock.
+// [Lease.MarkFailed], or [WithAtLeast] keeps the lock. A lost lock needs no such call.
 //
 // Unlock waits for the cluster at most for [Config.Timeout], and for 250 ms after ctx has ended. The
 // release then continues in the background. After the timeout, Unlock first logs a warning.

@@ -69,27 +69,27 @@ func eachKind(t *testing.T, test func(m memory, resource string, hold func(func(
 	}
 }
 
-func TestMinimumOutlastsAnErrorAfterCloseOrWithTheOption(t *testing.T) {
-	for _, closes := range []bool{false, true} {
-		eachKind(t, func(m memory, resource string, hold func(func(context.Context) error, ...fencepost.Option) error) {
-			start := time.Now()
-			options := []fencepost.Option{fencepost.WithAtLeast(time.Minute), fencepost.WithTTL(time.Hour)}
-			if !closes {
-				options = append(options, fencepost.WithKeepAfterFailure())
-			}
-			err := hold(func(context.Context) error {
-				if time.Sleep(time.Second); closes {
-					m.Close()
-				}
-				return io.EOF
-			}, options...)
-			m.want(errors.Is(err, io.EOF) && time.Since(start) == time.Second, err)
-			time.Sleep(58999 * time.Millisecond)
-			m.wantHeld(resource, true)
-			time.Sleep(time.Millisecond)
-			m.wantHeld(resource, false)
-		})
-	}
+func TestMinimumOutlastsAnErrorWithTheOption(t *testing.T) {
+	eachKind(t, func(m memory, resource string, hold func(func(context.Context) error, ...fencepost.Option) error) {
+		start := time.Now()
+		err := hold(func(context.Context) error {
+			time.Sleep(time.Second)
+			return io.EOF
+		}, fencepost.WithAtLeast(time.Minute), fencepost.WithTTL(time.Hour), fencepost.WithKeepAfterFailure())
+		m.want(errors.Is(err, io.EOF) && time.Since(start) == time.Second, err)
+		time.Sleep(58999 * time.Millisecond)
+		m.wantHeld(resource, true)
+		time.Sleep(time.Millisecond)
+		m.wantHeld(resource, false)
+	})
+}
+
+func TestCloseEndsTheMinimumOfWorkThatReturnsNoError(t *testing.T) {
+	eachKind(t, func(m memory, resource string, hold func(func(context.Context) error, ...fencepost.Option) error) {
+		err := hold(func(context.Context) error { return m.Close() }, fencepost.WithAtLeast(time.Minute))
+		m.want(errors.Is(err, fencepost.ErrLost), err)
+		m.wantHeld(resource, false)
+	})
 }
 
 func TestFailureEndsTheMinimum(t *testing.T) {
@@ -107,32 +107,53 @@ func TestFailureEndsTheMinimum(t *testing.T) {
 	})
 }
 
-func TestDeadlineIsAFailureButCancellationIsNot(t *testing.T) {
-	inMemory(t, func(m memory) {
-		expiring, stop := context.WithTimeout(m.Context(), time.Second)
-		defer stop()
-		m.Hold(expiring, "late", func(ctx context.Context, _ *fencepost.Lease) error {
-			<-ctx.Done()
-			return ctx.Err()
-		}, fencepost.WithAtLeast(time.Minute))
-		m.wantHeld("late", false)
+func TestCancelledWorkKeepsTheMinimumOnlyIfItSucceeds(t *testing.T) {
+	for _, result := range []error{nil, context.Canceled, io.EOF} {
+		inMemory(t, func(m memory) {
+			ctx, cancel := context.WithCancel(m.Context())
+			err := m.Hold(ctx, "r", func(context.Context, *fencepost.Lease) error {
+				cancel()
+				return result
+			}, fencepost.WithAtLeast(time.Minute))
+			m.want(err == result, err)
+			m.wantHeld("r", result == nil)
+		})
+	}
+}
 
-		cancelled, cancel := context.WithCancel(m.Context())
-		m.Hold(cancelled, "cancelled", func(context.Context, *fencepost.Lease) error {
-			cancel()
-			return io.EOF
-		}, fencepost.WithAtLeast(time.Minute))
-		m.wantHeld("cancelled", true)
-	})
+func TestLossOfOneLeaseEndsTheMinimumOfTheGroup(t *testing.T) {
+	revoke := func(m memory, _ *fencepost.Lease) { m.cluster.Revoke("a") }
+	// The client learns of this only from the answer to its last renewal.
+	takeOver := func(m memory, lease *fencepost.Lease) {
+		ticket := fmt.Sprintf(`{"resource":"a","holder":%q,"token":"%d","issuer":"memory"}`, lease.Holder(), lease.Token())
+		m.want(m.cluster.Client().Resume(m.Context(), ticket, idle) == nil)
+	}
+	for _, lose := range []func(memory, *fencepost.Lease){revoke, takeOver} {
+		for _, keeps := range []bool{false, true} {
+			inMemory(t, func(m memory) {
+				err := m.HoldAll(m.Context(), []string{"a", "b"}, func(_ context.Context, group *fencepost.Group) error {
+					lose(m, group.Lease("a"))
+					return nil
+				}, minimumWithRule(keeps)...)
+				m.want(errors.Is(err, fencepost.ErrLost), err)
+				m.wantHeld("b", keeps)
+			})
+		}
+	}
+}
+
+func minimumWithRule(keepsAfterFailure bool) []fencepost.Option {
+	rule := fencepost.WithReleaseOnMarkFailed()
+	if keepsAfterFailure {
+		rule = fencepost.WithKeepAfterFailure()
+	}
+	return []fencepost.Option{fencepost.WithAtLeast(time.Minute), rule}
 }
 
 func TestMarkFailedAndTheMaximumEndTheMinimumOfAHandle(t *testing.T) {
 	for _, keeps := range []bool{false, true} {
 		inMemory(t, func(m memory) {
-			options := []fencepost.Option{fencepost.WithAtLeast(time.Minute)}
-			if keeps {
-				options = append(options, fencepost.WithKeepAfterFailure())
-			}
+			options := minimumWithRule(keeps)
 			failed, _ := m.Lock(m.Context(), "failed", options...)
 			failed.MarkFailed()
 			m.wantHeld("failed", true)
@@ -145,6 +166,20 @@ func TestMarkFailedAndTheMaximumEndTheMinimumOfAHandle(t *testing.T) {
 			m.wantHeld("stuck", keeps)
 		})
 	}
+}
+
+func TestRefusalOfAHandleNamesItsFormWithAWorkFunction(t *testing.T) {
+	inMemory(t, func(m memory) {
+		sender, _ := m.Lock(m.Context(), "moved")
+		ticket, _ := sender.Detach(m.Context(), time.Hour)
+		_, lockErr := m.Lock(m.Context(), "r", fencepost.WithAtLeast(time.Minute))
+		_, resumeErr := m.ResumeLock(m.Context(), ticket, fencepost.WithAtLeast(time.Minute))
+		for form, err := range map[string]error{"Hold": lockErr, "Resume": resumeErr} {
+			invalid, ok := errors.AsType[*fencepost.InvalidError](err)
+			m.want(ok && invalid.Field == "atLeast" && strings.Contains(invalid.Reason, "pass the job to "+form), err)
+		}
+		m.want(m.Resume(m.Context(), ticket, idle) == nil, "the ticket was used")
+	})
 }
 
 func TestKeepingAfterAFailureNeedsAMinimum(t *testing.T) {

@@ -100,10 +100,10 @@ func (l *Lease) MoveAtMost(atMost time.Duration) error {
 }
 
 // MarkFailed reports that the work has failed, so that the end of the hold ignores [WithAtLeast]. Call it
-// before [Handle.Unlock]. A work function can simply return its error.
+// before [Handle.Unlock]: see [WithReleaseOnMarkFailed]. A work function can simply return its error.
 func (l *Lease) MarkFailed() { l.owner.hasFailed.Store(true) }
 
-// dropMinimum follows a failure of the work.
+// dropMinimum lets a retry run after the hold has failed.
 func (l *Lease) dropMinimum() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -132,9 +132,7 @@ func timeAfter(start, duration time.Duration) time.Duration {
 
 func (l *Lease) checkLocked(now time.Duration) error {
 	if now >= l.loseAt {
-		if l.loseAt = never; l.ended == nil {
-			l.dropMinimumLocked()
-		}
+		l.loseAt = never
 		l.loseLocked(LossMaximumHold, errors.New("the hold has reached its maximum time"))
 		time.AfterFunc(releaseDelay, func() { l.release() })
 	}
@@ -231,6 +229,7 @@ func (l *Lease) loseLocked(reason LossReason, cause error) {
 	l.isRevoked = l.isRevoked || reason == LossRevoked
 	if l.isStopping = false; l.ended == nil {
 		l.ended = l.lossError(reason, cause)
+		l.dropMinimumLocked()
 		l.notify(l.ended)
 		l.announceEndLocked(EventLost, l.ended)
 	}

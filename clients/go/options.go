@@ -17,14 +17,15 @@ const (
 type Option func(*holdOptions)
 
 type holdOptions struct {
-	ttl, wait        time.Duration
-	atLeast, atMost  time.Duration
-	timeout          time.Duration // 0 means that of the client
-	ownerName        *string       // nil without WithOwner
-	hasTTL           bool
-	keepAfterFailure bool
-	election         bool
-	resumes          bool
+	ttl, wait           time.Duration
+	atLeast, atMost     time.Duration
+	timeout             time.Duration // 0 means that of the client
+	ownerName           *string       // nil without WithOwner
+	hasTTL              bool
+	keepAfterFailure    bool
+	releaseOnMarkFailed bool
+	election            bool
+	resumes             bool
 }
 
 // WithTTL sets how long the lease lasts without a renewal, and thus how long a crashed holder blocks
@@ -37,14 +38,21 @@ func WithWait(wait time.Duration) Option { return func(o *holdOptions) { o.wait 
 // WithAtLeast keeps the resource locked for this long after the work starts: 100 ms to 24 h, or 0
 // for no minimum. A scheduler whose clock is late then skips a job that has already run.
 //
-// The hold still returns with its work. A failure releases the lock, so that a retry can run: an error or
-// a panic of the work, the end by [WithAtMost], or [Lease.MarkFailed]. The minimum still applies if the
-// caller's context was cancelled, the lock was lost, or the client was closed. It raises the TTL, so that
-// it survives a crash.
+// The hold still returns with its work. The minimum applies only after a success. If the hold returns an error,
+// also that of a cancellation or of a lost lock, it releases the lock, so that a retry can run. So it does after
+// a panic and after [Lease.MarkFailed]. The minimum raises the TTL, so that it survives a crash.
+//
+// A [Handle] cannot see the result of the work. So [Client.Lock] and [Client.ResumeLock] accept a minimum only
+// with [WithReleaseOnMarkFailed] or [WithKeepAfterFailure].
 func WithAtLeast(atLeast time.Duration) Option { return func(o *holdOptions) { o.atLeast = atLeast } }
 
 // WithKeepAfterFailure applies [WithAtLeast] after a failure too, for a job that must never repeat.
 func WithKeepAfterFailure() Option { return func(o *holdOptions) { o.keepAfterFailure = true } }
+
+// WithReleaseOnMarkFailed allows [WithAtLeast] for a [Handle]. With it, you promise to call [Lease.MarkFailed]
+// before [Handle.Unlock] if the work has failed or was cancelled. Otherwise the retry would skip the job.
+// A hold with a work function does not need it.
+func WithReleaseOnMarkFailed() Option { return func(o *holdOptions) { o.releaseOnMarkFailed = true } }
 
 // WithAtMost takes the lock from work that runs for this long: the client cancels its context with
 // the cause [ErrLost], and releases the lock 100 ms later, even if the work still runs. It must not
@@ -85,6 +93,10 @@ func (o *holdOptions) apply(options []Option) error {
 		return invalid("atLeast", "must be 100ms to 24h, not %v", o.atLeast)
 	case o.keepAfterFailure && o.atLeast == 0:
 		return invalid("keepAfterFailure", "needs WithAtLeast, which says how long the lock stays held")
+	case o.releaseOnMarkFailed && o.atLeast == 0:
+		return invalid("releaseOnMarkFailed", "needs WithAtLeast; without a minimum, the lock is always released")
+	case o.releaseOnMarkFailed && o.keepAfterFailure:
+		return invalid("releaseOnMarkFailed", "cannot be used with WithKeepAfterFailure, which keeps the lock after a failure")
 	case o.atMost != 0 && o.atMost < max(o.atLeast, time.Millisecond):
 		return invalid("atMost", "must be at least %v, not %v", max(o.atLeast, time.Millisecond), o.atMost)
 	}

@@ -28,7 +28,8 @@ const whyNoMove = "a shared lock cannot move to another holder, because a new to
 // HoldShared is [Client.Hold] for the shared side of a lock: up to 256 holders run their work at once,
 // but never beside a holder of [Client.HoldExclusive]. It also waits for an exclusive caller that still
 // waits for earlier shared holders, so neither side starves. While either side is in use, the cluster refuses
-// a plain Hold of the same name.
+// a plain Hold of the same name. While a plain lock of the name is held, the cluster refuses both sides. The hold
+// retries for its wait and its timeout, and then returns a temporary [CallError], not [ErrNotAcquired].
 //
 // The name has at most 149 characters, and the caller needs the right to read resource+"/". The lease is
 // that of one slot, such as resource+"/shared/7". Pass it to [guard.Fenced]: only a table of marks fences

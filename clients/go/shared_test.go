@@ -363,3 +363,22 @@ func TestBusySharedLockIsReportedWithItsName(t *testing.T) {
 		f.wantError(sharedSide.run(f, f.mustNotRun, WithWait(2*time.Second)), ErrNotAcquired)
 	}, "not_acquired s 2s")
 }
+
+func TestRefusalBesideAPlainLockKeepsTheNodeAndItsMessage(t *testing.T) {
+	eachSide(t, func(t *testing.T, s side) {
+		// With some of these waits, the deadline comes during an attempt.
+		for wait := time.Duration(0); wait < 600*ms; wait += 40 * ms {
+			simulate(t, on("Acquire", func(e *exchange) {
+				e.delay(50 * ms)
+				e.failFor("LIMIT", codes.ResourceExhausted, map[string]string{"effect": "none", "retry_after_ms": "500"})
+			}), func(f *fake) {
+				err := s.run(f, f.mustNotRun, WithWait(wait))
+				f.wantText(err, "scripted")
+				equal(f, IsTemporary(err) && !f.hadEffect(err), true)
+				between(f, f.elapsed(), wait+10*time.Second, wait+10010*ms)
+				equal(f, slices.ContainsFunc(f.calls("Acquire"), func(e *exchange) bool { return e.node != 1 }), false)
+				equal(f, f.router.current.Load().isPreferable() && f.window.size == openWindow, true)
+			})
+		}
+	})
+}

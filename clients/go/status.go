@@ -40,6 +40,8 @@ func isRecall(err error) bool {
 
 func isOverloaded(err error) bool { return errorInfo(err).GetReason() == "OVERLOADED" }
 
+func isLimit(err error) bool { return errorInfo(err).GetReason() == "LIMIT" }
+
 func isRetryable(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded:
@@ -67,7 +69,7 @@ func isTemporaryStatus(err error) bool {
 // isLimitRefusal reports whether a limit, such as a quota, has refused a call that had no effect.
 func isLimitRefusal(err error) bool {
 	failure, ok := err.(*CallError)
-	return ok && !failure.effect && errorInfo(err).GetReason() == "LIMIT"
+	return ok && !failure.effect && isLimit(err)
 }
 
 // annotate adds text around the message of a status, and keeps its code and details.

@@ -87,7 +87,7 @@ func TestDetachOutlastsALostResponseAndNothingReleasesItsGrant(t *testing.T) {
 
 func TestRefusedDetachChangesNothing(t *testing.T) {
 	simulate(t, nil, func(f *fake) {
-		handle := f.lock(WithAtLeast(time.Second))
+		handle := f.lock(WithAtLeast(time.Second), WithReleaseOnMarkFailed())
 		for keep, field := range map[time.Duration]string{99 * ms: "keep", 25 * time.Hour: "keep", time.Hour: "lease"} {
 			_, err := handle.Detach(f.Context(), keep)
 			wantInvalid(f, err, field)

@@ -27,8 +27,9 @@ type command struct {
 	Owner                    *string
 	Resources                []string
 	Count, Holders, Slots    int
-	Shared, Failed           bool
+	Shared, Failed, Handle   bool
 	KeepAfterFailure         bool    `json:"keep_after_failure"`
+	ReleaseOnMarkFailed      bool    `json:"release_on_mark_failed"`
 	IgnoresClose             bool    `json:"ignores_close"`
 	TTL                      *millis `json:"ttl_ms"`
 	Wait                     millis  `json:"wait_ms"`
@@ -56,6 +57,9 @@ func (c command) options() []fencepost.Option {
 	}
 	if c.KeepAfterFailure {
 		options = append(options, fencepost.WithKeepAfterFailure())
+	}
+	if c.ReleaseOnMarkFailed {
+		options = append(options, fencepost.WithReleaseOnMarkFailed())
 	}
 	if c.Owner != nil {
 		options = append(options, fencepost.WithOwner(*c.Owner))
@@ -127,7 +131,11 @@ func (j *job) run(client *fencepost.Client) {
 	var err error
 	switch j.Op {
 	case "hold":
-		err = client.Hold(j.cancelled, j.Resource, j.work, j.options()...)
+		if j.Handle {
+			err = j.workWithHandle(client.Lock(j.cancelled, j.Resource, j.options()...))
+		} else {
+			err = client.Hold(j.cancelled, j.Resource, j.work, j.options()...)
+		}
 	case "elect":
 		err = client.Lead(j.cancelled, j.Resource, j.work, j.options()...)
 	case "hold_slot":
@@ -139,7 +147,11 @@ func (j *job) run(client *fencepost.Client) {
 	case "hold_exclusive":
 		err = client.HoldExclusive(j.cancelled, j.Resource, j.workAlone, j.options()...)
 	case "resume":
-		err = client.Resume(j.cancelled, j.Ticket, j.work, j.options()...)
+		if j.Handle {
+			err = j.workWithHandle(client.ResumeLock(j.cancelled, j.Ticket, j.options()...))
+		} else {
+			err = client.Resume(j.cancelled, j.Ticket, j.work, j.options()...)
+		}
 	case "hold_many":
 		err = j.holdMany(client)
 	case "follow":
@@ -188,6 +200,17 @@ func holderFields(holder string, token int64) fields {
 func (j *job) work(ctx context.Context, lease *fencepost.Lease) error {
 	j.announce(ctx, lease)
 	return j.keep(ctx)
+}
+
+// workWithHandle takes the results of Lock or ResumeLock. It reports no loss as a failure, because the client must notice that.
+func (j *job) workWithHandle(handle *fencepost.Handle, err error) error {
+	if err != nil {
+		return err
+	}
+	if err = j.work(handle.Context(), handle.Lease); err != nil && lossIn(err) == nil {
+		handle.MarkFailed()
+	}
+	return errors.Join(err, handle.Unlock(j.cancelled))
 }
 
 func (j *job) workWithAll(ctx context.Context, group *fencepost.Group) error {

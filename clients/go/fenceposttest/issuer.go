@@ -77,14 +77,15 @@ type lock struct {
 
 // A grant is held, or waits in a queue.
 type grant struct {
-	holder    string
-	token     uint64
-	ttl       time.Duration
-	expiresAt time.Time
-	expiry    *time.Timer // nil for Occupy
-	granted   chan struct{}
-	dropped   chan struct{} // closed if an outage ends the wait
-	lose      func()        // notifies the client of a revocation
+	holder     string
+	token      uint64
+	ttl        time.Duration
+	expiresAt  time.Time
+	expiry     *time.Timer // nil for Occupy
+	granted    chan struct{}
+	dropped    chan struct{} // closed if an outage ends the wait
+	lose       func()        // notifies the client of a revocation
+	isFinished bool          // only its minimum hold is left
 }
 
 func (s *issuer) acquire(ctx context.Context, request *pb.AcquireRequest) (*pb.AcquireResponse, error) {
@@ -97,6 +98,8 @@ func (s *issuer) acquire(ctx context.Context, request *pb.AcquireRequest) (*pb.A
 		return nil, errUnavailable
 	case s.isInSharedUse(request.Resource):
 		return nil, sharedUseError(request.Resource)
+	case s.isInPlainUse(sharedLockOf(request.Resource)):
+		return nil, plainUseError(sharedLockOf(request.Resource))
 	case l == nil || l.grant.holder == g.holder:
 		s.replace(request.Resource, g, pb.EndedHow_ENDED_HOW_SUPERSEDED)
 	case request.WaitMs == 0:
@@ -213,6 +216,7 @@ func (s *issuer) renew(request *pb.RenewRequest) *pb.RenewResponse {
 			if item.TtlMs != 0 {
 				g.ttl = millis(item.TtlMs)
 			}
+			g.isFinished = g.isFinished || item.Finished
 			s.extend(item.Resource, g)
 			outcome.Outcome = &pb.RenewOutcome_Renewed{Renewed: &pb.Renewed{LeaseMs: uint64(g.ttl.Milliseconds())}}
 		} else if how, found := s.ended[item.Token]; found {

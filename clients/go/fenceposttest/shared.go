@@ -38,9 +38,25 @@ func (s *issuer) isInSharedUse(resource string) bool {
 	return false
 }
 
+// isInPlainUse reports whether work runs under a plain lock that has the name of a shared lock.
+func (s *issuer) isInPlainUse(sharedLock string) bool {
+	l := s.expire(sharedLock)
+	return l != nil && l.sharedLock == "" && !l.grant.isFinished
+}
+
 func sharedUseError(resource string) error {
-	refusal, _ := status.Newf(codes.FailedPrecondition, "`%[1]s` is in use as a shared lock, whose holders a plain lock does not exclude: "+
-		"take the exclusive or the shared side, as in `fencepost hold %[1]s --exclusive`, or use another name", resource).
-		WithDetails(&errdetails.ErrorInfo{Domain: "fencepost", Reason: "REFUSED", Metadata: map[string]string{"effect": "none"}})
+	refusal := status.Newf(codes.FailedPrecondition, "`%[1]s` is in use as a shared lock, whose holders a plain lock does not exclude: "+
+		"take the exclusive or the shared side, as in `fencepost hold %[1]s --exclusive`, or use another name", resource)
+	return withReason(refusal, "REFUSED", map[string]string{"effect": "none"})
+}
+
+func plainUseError(sharedLock string) error {
+	refusal := status.Newf(codes.ResourceExhausted, "`%s` is held as a plain lock, which does not exclude the holders of a shared lock: "+
+		"retry after its release, and let its holder take the exclusive side or use another name", sharedLock)
+	return withReason(refusal, "LIMIT", map[string]string{"effect": "none", "retry_after_ms": "250"})
+}
+
+func withReason(refusal *status.Status, reason string, metadata map[string]string) error {
+	refusal, _ = refusal.WithDetails(&errdetails.ErrorInfo{Domain: "fencepost", Reason: reason, Metadata: metadata})
 	return refusal.Err() // Only a status without an error refuses details.
 }

@@ -94,7 +94,7 @@ func TestPlainRequestIsRefusedOnlyBesideASharedLock(t *testing.T) {
 		{"s/shared/01", "s", false},
 		{"s/exclusive/x", "s", false},
 		{"s/exclusive/exclusive", "s/exclusive", false},
-		{"s", "s/shared/0", false},
+		{"s", "s/shared/256", false},
 	} {
 		cluster := fenceposttest.NewIsolatedCluster()
 		lead := func() error {
@@ -109,5 +109,28 @@ func TestPlainRequestIsRefusedOnlyBesideASharedLock(t *testing.T) {
 		if err := cmp.Or(lead(), cluster.Close()); err != nil {
 			t.Errorf("%s alone got %v", c.requested, err)
 		}
+	}
+}
+
+func TestSharedLockWaitsOnlyForTheWorkOfAPlainLock(t *testing.T) {
+	for _, isExclusive := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := fenceposttest.NewIsolatedCluster()
+			defer cluster.Close()
+			start := time.Now()
+			go cluster.Client().Hold(t.Context(), "s", func(context.Context, *fencepost.Lease) error {
+				time.Sleep(100 * time.Second)
+				return nil
+			}, fencepost.WithAtLeast(time.Hour))
+			synctest.Wait()
+			err := holdSide(t.Context(), cluster.Client(), isExclusive, func() { t.Error("the work ran") })
+			if !fencepost.IsTemporary(err) || errors.Is(err, fencepost.ErrNotAcquired) || !strings.Contains(err.Error(), "plain lock") {
+				t.Errorf("got %v during the work", err)
+			}
+			err = holdSide(t.Context(), cluster.Client(), isExclusive, func() {})
+			if took := time.Since(start); err != nil || took < 100*time.Second || took > 101*time.Second {
+				t.Errorf("got %v after %v", err, took)
+			}
+		})
 	}
 }
