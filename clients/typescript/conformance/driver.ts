@@ -26,6 +26,8 @@ interface Command {
   wait_ms?: number;
   at_least_ms?: number;
   keep_after_failure?: boolean;
+  release_on_mark_failed?: boolean;
+  handle?: boolean;
   ignores_close?: boolean;
   failed?: boolean;
   at_most_ms?: number;
@@ -79,6 +81,7 @@ const optionsOf = (command: Command) => ({
   ttlMs: command.ttl_ms,
   atLeastMs: command.at_least_ms,
   keepAfterFailure: command.keep_after_failure,
+  releaseOnMarkFailed: command.release_on_mark_failed,
   atMostMs: command.at_most_ms,
   timeoutMs: command.timeout_ms,
   ...(command.owner !== undefined && { owner: command.owner }),
@@ -110,6 +113,7 @@ class Block {
     });
     await this.#ended;
     this.#hasWorkEnded = true;
+    this.cancellation.signal.throwIfAborted();
     if (!this.hasFailed) return;
     lease.check(); // The error of the work would hide a loss.
     throw WORK_FAILED;
@@ -165,6 +169,22 @@ class Block {
   }
 }
 
+/** Runs `work` as a program does that has promised to report its failures. */
+async function withHandle<H extends Lease | LeaseGroup | ExclusiveLease>(
+  acquiring: Promise<H & { release(): Promise<void> }>,
+  work: (held: H) => Promise<void>,
+): Promise<void> {
+  const handle = await acquiring;
+  try {
+    await work(handle);
+  } catch (error) {
+    client.markFailed(handle);
+    throw error;
+  } finally {
+    await handle.release();
+  }
+}
+
 function hold(command: Command): Promise<void> {
   const { op, id, resource, slots, wait_ms: waitMs } = command;
   const block = new Block(id, command.ignores_close);
@@ -173,6 +193,13 @@ function hold(command: Command): Promise<void> {
     emit("held", id, { ...nameOf(lease), holder: lease.holder, headers: lease.headers() });
     return block.keep(lease);
   };
+  if (command.handle) {
+    const run = (acquiring: Promise<LeaseHandle>) => block.finish([withHandle(acquiring, work)]);
+    if (op === "resume") return run(client.resume(command.ticket, options));
+    if (op === "hold_slot") return run(client.acquireSlot(resource, slots, { ...options, waitMs }));
+    if (op === "hold_shared") return run(client.acquireShared(resource, { ...options, waitMs }));
+    if (op === "hold") return run(client.acquire(resource, { ...options, waitMs }));
+  }
   if (op === "resume") return block.finish([client.resume(command.ticket, options, work)]);
   if (op === "elect") return block.finish([client.elect(resource, options, work)]);
   if (op === "hold_slot") return block.finish([client.holdSlot(resource, slots, { ...options, waitMs }, work)]);
@@ -188,6 +215,11 @@ function holdSeveral(command: Command): Promise<void> {
     return block.keep(held);
   };
   const options = { ...optionsOf(command), waitMs, signal: block.cancellation.signal };
+  if (command.handle) {
+    const acquiring =
+      op === "hold_all" ? client.acquireAll(resources, options) : client.acquireExclusive(resource, options);
+    return block.finish([withHandle<LeaseGroup | ExclusiveLease>(acquiring, work)]);
+  }
   if (op === "hold_exclusive") return block.finish([client.holdExclusive(resource, options, work)]);
   return block.finish([client.holdAll(resources, options, work)]);
 }

@@ -137,6 +137,25 @@ test("minimum hold", async () => {
   await assert.rejects(report(), NotAcquiredError); // A second scheduler starts after the job has ended.
 });
 
+test("minimum hold with a handle", async () => {
+  const report = async (work: () => Promise<void>) => {
+    const lease = await client.acquire("jobs/report", { atLeastMs: 300_000, releaseOnMarkFailed: true });
+    try {
+      await work();
+    } catch (error) {
+      client.markFailed(lease); // A handle cannot see the error.
+      throw error;
+    } finally {
+      await lease.release();
+    }
+  };
+  await assert.rejects(
+    report(() => Promise.reject(new RangeError())),
+    RangeError,
+  );
+  await report(async () => {}); // The retry runs.
+});
+
 test("maximum hold", async () => {
   const job = client.hold("jobs/import", { atMostMs: 3_600_000 }, async (lease) => {
     client.moveAtMost(lease, 10); // After each step, set the time that the next one may take.

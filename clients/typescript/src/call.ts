@@ -16,7 +16,7 @@ import { isCompletion, Latency } from "./progress.js";
 import { Retries, staysAtNode } from "./retries.js";
 import { Router } from "./router.js";
 import type { Settings } from "./settings.js";
-import { isOutage, isOverloaded, isRecall, isRetryable, isTimeout, StatusError } from "./status.js";
+import { isLimited, isOutage, isOverloaded, isRecall, isRetryable, isTimeout, StatusError } from "./status.js";
 import type { CallParameters, Lane, Method, Transport } from "./transport.js";
 import { warn } from "./warning.js";
 import { CongestionWindow, type Permit } from "./window.js";
@@ -239,12 +239,14 @@ export class Calls implements Transport {
     onAnyFailure?.(error);
     if (!(error instanceof StatusError)) throw error;
     const isExcused = retries.isExcused(attempt, error);
-    if (node && !isExcused && !staysAtNode(error)) this.#recordFailure(node, method, error);
+    // A limit must not move the other calls away from the leader.
+    const isHealthy = isExcused || (isLimited(error) && !mayBeForeign);
+    if (node && !isHealthy && !staysAtNode(error)) this.#recordFailure(node, method, error);
     if (retries.decide(attempt, error, isExcused) === "now") return;
     if (isExcused && isRecall(error)) return retries.pause(attempt, error);
 
     this.#lastFailure = error;
-    const mayHaveMoved = !isExcused && !isOverloaded(error);
+    const mayHaveMoved = !isHealthy && !isOverloaded(error);
     if (mayHaveMoved && !isBackground) this.#members?.onFailure();
     onFailure?.(this.#explain(error));
     if (retries.waitsInOutage()) this.warn(error, onMessage && "a change of holder");
@@ -320,7 +322,8 @@ export class Calls implements Transport {
   warn(error: StatusError, awaited = "a lock"): void {
     if (this.#warnedAt > this.reachedAt || nowMs() - this.#warnedAt < WARNING_INTERVAL_MS) return;
     this.#warnedAt = nowMs();
-    warn(`still waiting for ${awaited}, but the cluster is unavailable: ${this.#router.explain(error)}`);
+    const problem = isLimited(error) ? "refuses the request for now" : "is unavailable";
+    warn(`still waiting for ${awaited}, but the cluster ${problem}: ${this.#router.explain(error)}`);
   }
 }
 

@@ -35,7 +35,8 @@ const TTL_MS_DEFAULT = 30_000;
 const TTL_MS_DEFAULT_MIN = 2000;
 /** How long a hold that has failed, or has lost its lease, waits for its release. */
 const FAILED_WAIT_MS = 2000;
-const RESUME_OPTIONS = ["ttlMs", "atLeastMs", "keepAfterFailure", "atMostMs", "timeoutMs", "signal"] as const;
+const FAILURE_OPTIONS = ["keepAfterFailure", "releaseOnMarkFailed"] as const;
+const RESUME_OPTIONS = ["ttlMs", "atLeastMs", ...FAILURE_OPTIONS, "atMostMs", "timeoutMs", "signal"] as const;
 const ELECT_OPTIONS = [...RESUME_OPTIONS, "owner"] as const;
 
 export interface CallOptions {
@@ -51,12 +52,19 @@ export interface ElectOptions extends CallOptions {
   ttlMs?: number | undefined;
   /**
    * Keeps the lock for so long after the work has started, even if it ends earlier or crashes: 100 ms to 24 h.
-   * If the work throws or reaches `atMostMs`, the lock is released, so that a retry can run. An error after a loss or
-   * a cancellation by `signal` keeps the minimum. With a handle, call `markFailed`.
+   * If the hold ends with an error, because the work throws or the lease is lost, the lock is released, so that a
+   * retry can run.
+   *
+   * A handle cannot see the result of the work, so it also needs `keepAfterFailure` or `releaseOnMarkFailed`.
    */
   atLeastMs?: number | undefined;
   /** Keeps the lock for `atLeastMs` after a failure too, for jobs that must never repeat. */
   keepAfterFailure?: boolean | undefined;
+  /**
+   * Lets a handle have `atLeastMs`. You promise to call `markFailed` before the release if the work fails, or else the
+   * retry finds the lock held. The function of a hold does not need this option.
+   */
+  releaseOnMarkFailed?: boolean | undefined;
   /** Ends the lease so long after the work has started, and releases the lock 100 ms later: 100 ms to 24 h. */
   atMostMs?: number | undefined;
   /** Replaces the client's `timeoutMs` for all that this hold waits for: its start, a detach, and its release. */
@@ -83,7 +91,7 @@ export type ExclusiveOptions = Omit<HoldOptions, "owner">;
  * The shared side has no `atLeastMs`: other shared holders can start at any time, so a minimum hold cannot stop the job
  * from running again. Put the minimum hold on a separate plain lock, and take the shared side inside it.
  */
-export type SharedOptions = Omit<ExclusiveOptions, "atLeastMs" | "keepAfterFailure">;
+export type SharedOptions = Omit<ExclusiveOptions, "atLeastMs" | "keepAfterFailure" | "releaseOnMarkFailed">;
 
 export interface AdmitOptions extends CallOptions {
   /** Also refuses a token that was admitted before. An attempt that may have used up the token is not repeated. */
@@ -186,7 +194,8 @@ export class Client {
    * two shared holds of one name: with an exclusive caller between them, both block until a wait ends.
    *
    * The lease is that of one slot, such as "catalog/shared/7" for the name "catalog", which has at most 149 characters.
-   * While it is in use, the cluster refuses `hold("catalog")`. A revocation during the wait rejects with
+   * While it is in use, the cluster refuses `hold("catalog")`. While that plain lock is held, this method retries for
+   * its wait plus its timeout, and then rejects with `CallFailedError`. A revocation during the wait rejects with
    * `LeaseLostError`.
    */
   holdShared<T>(name: string, work: Work<T>): Promise<T>;
@@ -225,11 +234,14 @@ export class Client {
     return runWork(work, () => this.#holdOne(resource, Infinity, options));
   }
 
-  /** Like `hold`, but returns the lease, which is renewed until you release it: `await using lease = await ...`. */
+  /**
+   * Like `hold`, but returns the lease, which is renewed until you release it: `await using lease = await ...`. If
+   * either `await` is missing, that line releases the lock and throws an `InvalidArgumentError`.
+   */
   acquire(resource: string, options?: HoldOptions): Promise<LeaseHandle>;
   acquire(resource: string, options: HoldOptions = {}, work?: unknown): Promise<LeaseHandle> {
     return startHandle(resource, () => {
-      refuseWork("hold", options, work);
+      checkHandle("hold", options, work);
       return this.#holdOne(resource, waitOf(options), options);
     });
   }
@@ -238,7 +250,7 @@ export class Client {
   acquireSlot(resource: string, slots: number, options?: HoldOptions): Promise<LeaseHandle>;
   acquireSlot(resource: string, slots: number, options: HoldOptions = {}, work?: unknown): Promise<LeaseHandle> {
     return startHandle(resource, () => {
-      refuseWork("holdSlot", options, work);
+      checkHandle("holdSlot", options, work);
       return this.#holdSlot(resource, slots, options);
     });
   }
@@ -247,7 +259,7 @@ export class Client {
   acquireAll(resources: readonly string[], options?: HoldOptions): Promise<LeaseGroupHandle>;
   acquireAll(resources: readonly string[], options: HoldOptions = {}, work?: unknown): Promise<LeaseGroupHandle> {
     return startHandle(resources, () => {
-      refuseWork("holdAll", options, work);
+      checkHandle("holdAll", options, work);
       return this.#holdAll(resources, options);
     });
   }
@@ -265,14 +277,14 @@ export class Client {
   acquireExclusive(name: string, options?: ExclusiveOptions): Promise<ExclusiveLeaseHandle>;
   acquireExclusive(name: string, options: ExclusiveOptions = {}, work?: unknown): Promise<ExclusiveLeaseHandle> {
     return startHandle(name, () => {
-      refuseWork("holdExclusive", options, work);
+      checkHandle("holdExclusive", options, work);
       return this.#holdExclusive(name, options);
     });
   }
 
   /**
-   * Reports that the work of a handle has failed, so that its release frees the lock even within `atLeastMs`. It makes
-   * no call, and does nothing once the lock is lost. The function of a hold only needs to throw.
+   * Reports that the work of a handle has failed, so that its release frees the lock even within `atLeastMs`, unless
+   * it has `keepAfterFailure`. It makes no call. The function of a hold only needs to throw.
    */
   markFailed(lease: Lease | LeaseGroup | ExclusiveLease): void {
     methodOf(lease, MARK_FAILED)();
@@ -328,9 +340,12 @@ export class Client {
   resume(ticket: string, options?: ResumeOptions): Promise<LeaseHandle>;
   resume<T>(ticket: string, options: ResumeOptions | Work<T> = {}, ...rest: Work<T>[]): Promise<unknown> {
     if (typeof options === "function") return runWork(options, () => this.#resume(ticket, noOptions(rest[0])));
-    const start = () => this.#resume(ticket, options);
     // A function that is `undefined` by mistake must not leave a handle that is never released.
-    return rest.length > 0 ? runWork(rest[0], start) : startHandle(undefined, start);
+    if (rest.length > 0) return runWork(rest[0], () => this.#resume(ticket, options));
+    return startHandle(undefined, () => {
+      checkHandle("resume", options);
+      return this.#resume(ticket, options);
+    });
   }
 
   /**
@@ -590,7 +605,7 @@ export class Client {
       try {
         return await runAsWorkOf(hold, () => work(held));
       } catch (error) {
-        if (!isCancellation(signal)) this.markFailed(held);
+        hold.markFailed();
         throw error;
       }
     };
@@ -598,11 +613,13 @@ export class Client {
       if (hold.detachment && (await hold.detachment)) return undefined;
       hold.finishWork();
       const loss = lossOf(held);
-      const waitMs = Math.min(hold.timeoutMs, loss ? FAILED_WAIT_MS : Infinity);
-      const lossAtRelease = await hold.releaseWithin(waitMs, signal);
+      if (loss) hold.markFailed();
+      const failedWaitMs = Math.min(hold.timeoutMs, FAILED_WAIT_MS);
+      const lossAtRelease = await hold.releaseWithin(loss ? failedWaitMs : hold.timeoutMs, signal);
+      if (lossAtRelease && hold.releaseKept()) await hold.releaseWithin(failedWaitMs, signal);
       return loss ?? lossAtRelease;
     };
-    return { held, run, end };
+    return { held, run, end, dropMinimum: () => hold.dropMinimum() };
   }
 
   /** Runs `call` with a signal that aborts with any of `signals`, or when the client closes. A read has no `change`. */
@@ -661,11 +678,6 @@ async function runWork<T, H extends Held>(
   return result;
 }
 
-/** Whether the caller has cancelled the hold. Work that has run out of time has failed instead. */
-function isCancellation(signal: AbortSignal | undefined): boolean {
-  return Boolean(signal?.aborted) && (signal?.reason as Error | null)?.name !== "TimeoutError";
-}
-
 function methodOf<K extends keyof HeldLease & symbol>(
   held: unknown,
   key: K,
@@ -685,11 +697,12 @@ function lossOf(held: Held): Error | undefined {
   }
 }
 
-function timesOf({ ttlMs, waitMs, atLeastMs, keepAfterFailure = false, atMostMs, timeoutMs }: HoldOptions): HoldTimes {
-  if (typeof keepAfterFailure !== "boolean")
-    throw new InvalidArgumentError("keepAfterFailure", "must be true or false");
-  if (keepAfterFailure && atLeastMs === undefined)
-    throw new InvalidArgumentError("keepAfterFailure", "needs a minimum hold: also set atLeastMs");
+function timesOf(options: HoldOptions): HoldTimes {
+  const { ttlMs, waitMs, atLeastMs, keepAfterFailure, releaseOnMarkFailed, atMostMs, timeoutMs } = options;
+  if (keepAfterFailure && releaseOnMarkFailed)
+    throw new InvalidArgumentError("releaseOnMarkFailed", "contradicts keepAfterFailure: set only one of them");
+  checkFailureOption("keepAfterFailure", keepAfterFailure, atLeastMs);
+  checkFailureOption("releaseOnMarkFailed", releaseOnMarkFailed, atLeastMs);
   const optional = (field: string, ms: unknown, min: number) =>
     ms === undefined ? undefined : validDuration(field, ms, min);
   const least = optional("atLeastMs", atLeastMs, TTL_MS_MIN);
@@ -705,9 +718,27 @@ function timesOf({ ttlMs, waitMs, atLeastMs, keepAfterFailure = false, atMostMs,
   };
 }
 
+function checkFailureOption(field: string, isSet: unknown = false, atLeastMs: number | undefined): void {
+  if (typeof isSet !== "boolean") throw new InvalidArgumentError(field, "must be true or false");
+  if (isSet && atLeastMs === undefined)
+    throw new InvalidArgumentError(field, "needs a minimum hold: also set atLeastMs");
+}
+
 function waitOf(options: HoldOptions): number {
   checkOptions(options, ["waitMs", ...ELECT_OPTIONS]);
   return validDuration("waitMs", options.waitMs ?? 0, 0);
+}
+
+/** Refuses a minimum that would outlast a failure by accident, because the job's retry would be skipped in silence. */
+function checkHandle(alternative: string, options: ElectOptions | null, work?: unknown): void {
+  refuseWork(alternative, options, work);
+  if (options?.atLeastMs === undefined || options.keepAfterFailure || options.releaseOnMarkFailed) return;
+  throw new InvalidArgumentError(
+    "atLeastMs",
+    `needs to know whether the work has failed, which a handle cannot see: pass the work to ${alternative} as a ` +
+      "function; or set releaseOnMarkFailed, and call markFailed after a failure; " +
+      "or set keepAfterFailure if a failed job must not run again",
+  );
 }
 
 /** A caller in JavaScript that passes a function expects it to run, and would never release the handle. */

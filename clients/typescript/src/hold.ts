@@ -215,7 +215,7 @@ export class Hold {
       return made;
     };
     return {
-      [MARK_FAILED]: () => this.#markFailed(),
+      [MARK_FAILED]: () => this.markFailed(),
       [MOVE_AT_MOST]: (atMostMs) => this.#moveAtMost(atMostMs),
       [REMAINING_MS]: () => countdown().remainingMs(),
       [RUNNING_OUT]: (noticeMs) => countdown().runningOut(noticeMs),
@@ -324,13 +324,19 @@ export class Hold {
       this.session.warnings.add("outlasted", names[0], message);
     }
     for (const grant of this.#working) grant.end(CLOSED);
-    if (!this.#working.some((grant) => grant.isPastMaximum)) this.#locks.clear();
+    if (this.#working.some((grant) => grant.isPastMaximum)) this.markFailed();
+    else this.#locks.clear();
     void this.releaseAll();
   }
 
-  /** An error after a loss may be its result, so the end of that work is unknown. */
-  #markFailed(): void {
-    this.#hasFailed ||= this.#working.every((grant) => grant.isLive());
+  /** Notes that the hold ends with an error, so that its release lets a retry run. */
+  markFailed(): void {
+    this.#hasFailed = true;
+  }
+
+  /** Ends the minimum hold, even with `keepAfterFailure`. */
+  dropMinimum(): void {
+    this.#keepUntil = -Infinity;
   }
 
   #moveAtMost(atMostMs: number): void {
@@ -345,6 +351,7 @@ export class Hold {
     const grants = this.#working;
     for (const grant of grants) grant.maximum = { since: new Instant(), ms: atMostMs };
     const notify = () => {
+      this.markFailed();
       this.#cancelMaximum = after(NOTICE_MS, () => void this.releaseAll());
       for (const grant of grants) grant.endAtMaximum();
     };
@@ -374,12 +381,22 @@ export class Hold {
   releaseAll(): Promise<LeaseLostError | undefined> {
     this.#cancelMaximum?.();
     this.session.unreleased.delete(this);
-    const hasFailed = this.#hasFailed || this.#working.some((grant) => grant.hasEndedAtMaximum);
-    if (hasFailed && !this.times.keepAfterFailure) this.#keepUntil = -Infinity;
+    if (this.#hasFailed && !this.times.keepAfterFailure) this.dropMinimum();
     this.#released ??= Promise.all([...this.#locks.keys()].map((resource) => this.release(resource))).then((losses) =>
       losses.find(Boolean),
     );
     return this.#released;
+  }
+
+  /**
+   * Frees the locks that `releaseAll` has kept for the minimum, after it has shown the loss of another one. Returns
+   * whether there are any. `releaseAll` then waits for these releases.
+   */
+  releaseKept(): boolean {
+    if (this.#working.length < 2 || this.times.keepAfterFailure || nowMs() >= this.#keepUntil) return false;
+    const releases = this.#working.map(({ key, ttlMs }) => this.session.cleanup.add(key, ttlMs));
+    this.#released = Promise.all(releases).then(() => undefined);
+    return true;
   }
 
   /** Like `releaseAll`, but waits for at most `ms`, and only briefly once `signal` has aborted. */

@@ -169,11 +169,6 @@ export class Grant {
     return this.#untilMaximumMs() <= 0;
   }
 
-  /** Whether the maximum hold has come before any other end. */
-  get hasEndedAtMaximum(): boolean {
-    return this.#end?.reason === "maximum_hold";
-  }
-
   /** Keeps the error of a renewal for the loss. One after the deadline has not caused it. */
   recordFailure(error: unknown): void {
     if (this.remainingMs() > 0) this.renewalError = error;

@@ -7,6 +7,7 @@ import type { CallFailedError } from "./errors.js";
 import type { Node } from "./node.js";
 import { SLOW_TIMEOUT_MS_MAX, URGENT_TIMEOUT_MS_MAX } from "./progress.js";
 import {
+  isLimited,
   isNodeAtLimit,
   isOverloaded,
   isRecall,
@@ -29,6 +30,8 @@ const WARNING_DELAY_MS = 3000;
 const RECALL_AGE_MS_MIN = 500;
 /** Longer than the cluster keeps the position of a waiter without a call. */
 const POSITION_MS = 5000;
+/** After a limit, an attempt with less time could time out. That would hide the cause, and count against the node. */
+const LAST_ATTEMPT_MS_MIN = 200;
 
 interface RetriedCall {
   method: string;
@@ -177,9 +180,9 @@ export class Retries {
     const jitter = this.isNewWork && isOverloaded(error) ? 1 + Math.random() / 2 : 1;
     const askedMs = (Number(error.info?.retry_after_ms) || 0) * jitter;
     const pauseMs = Math.max(backoffMs, isBackground ? Math.min(askedMs, BACKGROUND_PAUSE_MS_MAX) : askedMs);
-    const isLast = pauseMs >= this.remainingMs();
+    const isLast = pauseMs + (this.isNewWork && isLimited(error) ? LAST_ATTEMPT_MS_MIN : 0) >= this.remainingMs();
     const pausedAt = nowMs();
-    await sleep(Math.min(pauseMs, this.remainingMs()), signal, isBackground);
+    await sleep(isLast ? this.remainingMs() : pauseMs, signal, isBackground);
     if (isLast || this.remainingMs() <= 0) throw this.timeoutError(error);
     if (this.#retryAt && this.#retryAt.failedAt > pausedAt) this.#retryAt = undefined;
   }

@@ -74,6 +74,11 @@ export function isOverloaded(error: StatusError): boolean {
   return isRetryable(error) && error.info?.reason === "OVERLOADED";
 }
 
+/** Whether a healthy node refuses only this request for now, for a quota or for a plain lock beside a shared one. */
+export function isLimited(error: StatusError): boolean {
+  return isRetryable(error) && error.info?.reason === "LIMIT";
+}
+
 export function isTimeout(error: unknown): boolean {
   return error instanceof StatusError && error.code === status.DEADLINE_EXCEEDED;
 }

@@ -377,7 +377,7 @@ for (const [atLeastMs, rounds] of [[100, 2] as const, [2000, 3] as const]) {
     const errors: CallFailedError[] = [];
     const jobs = Array.from({ length: 4 * NEAR_LIMIT }, (_, n) =>
       client
-        .acquire(`job/${n}`, { ...LONG, atLeastMs, timeoutMs: 1500 })
+        .acquire(`job/${n}`, { ...LONG, atLeastMs, keepAfterFailure: true, timeoutMs: 1500 })
         .catch((error: CallFailedError) => errors.push(error)),
     );
     await serve(Promise.all(jobs), Infinity, 800);

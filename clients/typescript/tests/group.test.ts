@@ -115,7 +115,7 @@ for (const [problem, refuse, withdrawn] of [
     acquire.usually = ({ resource, waitMs }) => (resource === "c" && waitMs === 0n ? refuse() : granted());
     const released = delayed(outcome("released", {}));
     release.next.push(released.handler);
-    const group = client.acquireAll(["a", "b", "c", "d"], { ...WAIT, atLeastMs: TTL_MS });
+    const group = client.acquireAll(["a", "b", "c", "d"], { ...WAIT, atLeastMs: TTL_MS, keepAfterFailure: true });
     await until(() => release.requests.length > 0);
     await client.inspect("a"); // A request that did not wait for the release would have arrived by now.
     assert.equal(acquire.requests.length, 4);

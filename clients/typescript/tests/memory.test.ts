@@ -203,5 +203,17 @@ test("a plain hold is refused while a shared lock of its name is in use", async 
   for (const end of ["shared/x", "shared/01", "shared/256", "exclusive/x", "b/exclusive", "exclusive/shared/0"]) {
     cluster.occupy(`a/${end}`);
   }
-  await client.hold("a", () => client.holdExclusive("a", () => {}));
+  await client.hold("a", () => {});
+});
+
+test("both sides of a shared lock wait for a plain hold of its name, but not for its minimum", async () => {
+  const client = MemoryCluster.isolated().client({ timeoutMs: 30 });
+  const refusal = { name: "CallFailedError", message: /plain lock/, isTemporary: true, canHaveHadEffect: false };
+  const plain = await client.acquire("a", { atLeastMs: 600_000, releaseOnMarkFailed: true });
+  const waiters = [client.holdShared("a", WAIT, () => {}), client.holdExclusive("a", WAIT, () => {})];
+  for (const options of [{}, { waitMs: 30 }]) {
+    await assert.rejects(client.holdShared("a", options, assert.ok), refusal);
+    await assert.rejects(client.holdExclusive("a", options, assert.ok), refusal);
+  }
+  await Promise.all([plain.release(), ...waiters]);
 });

@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { inspect } from "node:util";
+import { runInThisContext } from "node:vm";
 
+import type { Client } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
-import { closeAtOnce, collectWarnings, runScript, until } from "./support.js";
+import { closeAtOnce, collectWarnings, invalid, runScript, until } from "./support.js";
 
 test("only handles that are never awaited cause a warning", async (t) => {
   const warnings = collectWarnings(t);
@@ -16,6 +19,72 @@ test("only handles that are never awaited cause a warning", async (t) => {
   await until(() => warnings.length >= 3);
   const resources = warnings.map((text) => /^(\w+) stays locked, but its handle was never awaited/.exec(text)?.[1]);
   assert.deepEqual(resources.sort(), ["a", "b", "c"]);
+});
+
+const KEPT = { atLeastMs: 600_000, keepAfterFailure: true };
+const NAMES_SYNTAX = { ...invalid("lease"), message: /`await using lease = await / };
+const HANDLES: Record<string, (client: Client, ticket: string) => Promise<AsyncDisposable>> = {
+  acquire: (client) => client.acquire("a", KEPT),
+  acquireSlot: (client) => client.acquireSlot("a", 1, KEPT),
+  acquireAll: (client) => client.acquireAll(["a", "b"], KEPT),
+  acquireShared: (client) => client.acquireShared("a"),
+  acquireExclusive: (client) => client.acquireExclusive("a", KEPT),
+  resume: (client, ticket) => client.resume(ticket, KEPT),
+  "acquire with a catch": (client) => client.acquire("a", KEPT).catch(assert.fail),
+};
+
+for (const [method, acquire] of Object.entries(HANDLES)) {
+  test(`a declaration that lacks an await releases the lock of ${method} before any work`, async (t) => {
+    collectWarnings(t);
+    for (const declaration of [
+      "using lease = await acquire()",
+      "await using lease = acquire()",
+      "using lease = acquire()",
+    ]) {
+      const kinds: string[] = [];
+      const client = MemoryCluster.isolated().client({ listener: ({ kind }) => void kinds.push(kind) });
+      t.after(() => closeAtOnce(client));
+      const ticket = method === "resume" ? await client.hold("a", (lease) => client.detach(lease, 600_000)) : "";
+      // Node runs this syntax itself, as it does after it has stripped the types.
+      const run = runInThisContext(`async (acquire) => { ${declaration}; throw new Error("the work ran"); }`) as (
+        acquire: () => unknown,
+      ) => Promise<void>;
+      await assert.rejects(
+        run(() => acquire(client, ticket)),
+        NAMES_SYNTAX,
+      );
+      await until(() => kinds.filter((kind) => kind === "released").length > (ticket ? 1 : 0));
+      await until(async () => (await client.list("").next()).done);
+    }
+  });
+}
+
+test("the compiler refuses a declaration that lacks an await, and its output fails too", async () => {
+  const cluster = MemoryCluster.isolated();
+  const client = cluster.client();
+  await assert.rejects(async () => {
+    // @ts-expect-error -- It needs `await using`.
+    using lease = await client.acquire("a");
+    lease.check();
+  }, NAMES_SYNTAX);
+  // The failure of this acquire must not become an unhandled rejection.
+  cluster.occupy("busy");
+  await assert.rejects(async () => {
+    // @ts-expect-error -- It needs a second `await`.
+    await using lease = client.acquire("busy");
+    await lease;
+  }, NAMES_SYNTAX);
+  await client.close();
+});
+
+test("copying or logging a handle and its promise releases nothing", async () => {
+  const promise = MemoryCluster.isolated().client().acquire("a");
+  await using lease = await promise;
+  for (const value of [promise, lease]) {
+    inspect(value, { showHidden: true });
+    for (const key of Reflect.ownKeys(value)) Reflect.get(value, key);
+  }
+  lease.check();
 });
 
 test("a failed hold that is not awaited is an unhandled rejection", async () => {

@@ -13,7 +13,7 @@ const refuse = () => ({ outcomes: [outcome("ended", { how: EndedHow.REVOKED })] 
 test("close waits for revoked work, and then releases its lock despite the minimum", async (t) => {
   const { client, renew, release } = await fakeCluster(t);
   const warnings = collectWarnings(t);
-  const handle = await client.acquire("a", { atLeastMs: TTL_MS });
+  const handle = await client.acquire("a", { atLeastMs: TTL_MS, keepAfterFailure: true });
   renew.usually = refuse;
   steppable(t, Date)(TTL_MS * 0.34);
   await once(handle.signal, "abort");

@@ -5,30 +5,51 @@ import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 
 import { monotonic } from "../src/clock.js";
+import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { LeaseLostError, NotAcquiredError } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
-import { failure, fakeCluster, granted, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
+import { failure, fakeCluster, granted, outcome, renewed, resourcesOf, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 
 const AT_LEAST = { atLeastMs: TTL_MS };
+const MARKED = { ...AT_LEAST, releaseOnMarkFailed: true };
 const fail = () => Promise.reject(new RangeError());
 
 test("bad limits name their field", async () => {
   const client = MemoryCluster.isolated().client();
   for (const field of ["atLeastMs", "atMostMs"]) {
     for (const ms of [0, 99, NaN, 86_400_001, "500", null]) {
-      await assert.rejects(client.acquire("a", { [field]: ms }), invalid(field));
+      await assert.rejects(client.hold("a", { [field]: ms }, fail), invalid(field));
     }
   }
-  await assert.rejects(client.acquire("a", { atLeastMs: 501, atMostMs: 500 }), invalid("atMostMs"));
-  await assert.rejects(client.acquire("a", { keepAfterFailure: true }), invalid("keepAfterFailure"));
-  await assert.rejects(client.acquire("a", { ...AT_LEAST, keepAfterFailure: 1 as never }), invalid("keepAfterFailure"));
+  await assert.rejects(client.hold("a", { atLeastMs: 501, atMostMs: 500 }, fail), invalid("atMostMs"));
+  for (const field of ["keepAfterFailure", "releaseOnMarkFailed"]) {
+    await assert.rejects(client.acquire("a", { [field]: true }), invalid(field));
+    await assert.rejects(client.acquire("a", { ...AT_LEAST, [field]: 1 }), invalid(field));
+  }
+  await assert.rejects(client.acquire("a", { ...MARKED, keepAfterFailure: true }), invalid("releaseOnMarkFailed"));
+});
+
+test("a handle with a minimum and no rule for failures is refused, and points to its method with a function", async (t) => {
+  const { client, nodeStatus } = await fakeCluster(t);
+  const options = { ...AT_LEAST, keepAfterFailure: false, releaseOnMarkFailed: false };
+  for (const [alternative, acquire] of Object.entries({
+    hold: () => client.acquire("a", options),
+    holdSlot: () => client.acquireSlot("a", 1, options),
+    holdAll: () => client.acquireAll(["a"], options),
+    holdExclusive: () => client.acquireExclusive("a", options),
+    resume: () => client.resume("a ticket", options),
+  })) {
+    const message = new RegExp(` ${alternative} .*releaseOnMarkFailed.*keepAfterFailure`);
+    await assert.rejects(acquire, { ...invalid("atLeastMs"), message });
+  }
+  assert.equal(nodeStatus.requests.length, 0);
 });
 
 for (const keepAfterFailure of [false, true]) {
   test(`a failure ${keepAfterFailure ? "can keep" : "ends"} the minimum of each kind of hold`, async () => {
     const client = MemoryCluster.isolated().client();
-    const options = { ...AT_LEAST, keepAfterFailure };
+    const options = { ...AT_LEAST, keepAfterFailure, releaseOnMarkFailed: !keepAfterFailure };
     await assert.rejects(client.hold("error", options, fail), RangeError);
     await assert.rejects(client.holdSlot("s", 1, options, fail), RangeError);
     await assert.rejects(client.holdAll(["a", "b"], options, fail), RangeError);
@@ -54,8 +75,8 @@ for (const keepAfterFailure of [false, true]) {
   });
 }
 
-test("within the minimum, a cancellation, a loss and closing send a last renewal and no Release", async (t) => {
-  const { client, acquire, renew, release } = await fakeCluster(t);
+test("within the minimum, a cancellation that fails the work, a loss and closing send a Release", async (t) => {
+  const { client, renew, release } = await fakeCluster(t);
   const cancel = new AbortController();
   await assert.rejects(
     client.elect("cancelled", { ...AT_LEAST, signal: cancel.signal }, () => (cancel.abort(), fail())),
@@ -63,21 +84,36 @@ test("within the minimum, a cancellation, a loss and closing send a last renewal
   );
   const suspend = steppable(t, Date);
   await assert.rejects(
-    client.holdSlot("loss", 1, AT_LEAST, () => (suspend(TTL_MS), fail())),
-    RangeError,
+    client.holdSlot("loss", 1, AT_LEAST, () => suspend(TTL_MS)),
+    { reason: "not_renewed" },
   );
-  const stopping = await client.acquireAll(["closed"], AT_LEAST);
+  const stopping = await client.acquireAll(["closed"], MARKED);
   const closed = client.close();
   await once(stopping.signal, "abort");
-  client.markFailed(stopping);
-  await assert.rejects(stopping.release(), LeaseLostError);
+  await assert.rejects(stopping.release(), { reason: "closed" });
   await closed;
-  const items = renew.requests.flatMap(({ items }) => items);
-  assert.deepEqual(resourcesOf({ requests: items }), ["cancelled", "loss/slots/0", "closed"]);
-  assert.ok(items.every(({ ttlMs }) => ttlMs > TTL_MS * 0.9 && ttlMs <= TTL_MS));
-  assert.ok(acquire.requests.every(({ ttlMs }) => ttlMs === BigInt(TTL_MS)));
-  assert.equal(release.requests.length, 0);
+  assert.deepEqual([resourcesOf(release), renew.requests], [["cancelled", "loss/slots/0", "closed"], []]);
 });
+
+test("work that succeeds despite its cancellation keeps the minimum", async () => {
+  const client = MemoryCluster.isolated().client();
+  const cancel = new AbortController();
+  await client.hold("a", { ...AT_LEAST, signal: cancel.signal }, () => cancel.abort());
+  assert.ok((await client.inspect("a")).grant);
+});
+
+for (const keepAfterFailure of [false, true]) {
+  test(`a loss that only a last renewal shows ${keepAfterFailure ? "can keep" : "frees"} the other locks`, async (t) => {
+    const { client, renew, release } = await fakeCluster(t);
+    const revoked = outcome("ended", { how: EndedHow.REVOKED });
+    renew.usually = ({ items }) => ({ outcomes: items.map(({ resource }) => (resource === "a" ? revoked : renewed)) });
+    await assert.rejects(
+      client.holdAll(["a", "b"], { ...AT_LEAST, keepAfterFailure }, () => {}),
+      { reason: "revoked" },
+    );
+    assert.equal(resourcesOf(release).includes("b"), !keepAfterFailure);
+  });
+}
 
 test("each attempt of a last renewal has the rest of the minimum, and a Release follows its end", async (t) => {
   const { client, renew, release } = await fakeCluster(t);
@@ -96,7 +132,7 @@ test("a hold that fails before its work starts keeps nothing", async (t) => {
     () => granted(),
     () => outcome("held", {}),
   );
-  await assert.rejects(client.acquireAll(["a", "b"], AT_LEAST), NotAcquiredError);
+  await assert.rejects(client.acquireAll(["a", "b"], MARKED), NotAcquiredError);
   assert.deepEqual(resourcesOf(release), ["a"]);
 });
 

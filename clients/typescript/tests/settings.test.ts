@@ -7,6 +7,7 @@ import { inspect } from "node:util";
 import { CredentialsReloader } from "../src/credentials.js";
 import { Client, type ClientOptions } from "../src/index.js";
 import { resolveSettings } from "../src/settings.js";
+import { dnsName, selfSigned } from "./certificates.js";
 import { invalid, temporaryFile } from "./support.js";
 
 test("variables work as people write them, and options take precedence", (t) => {
@@ -101,6 +102,16 @@ test("the comments of a CA file are ignored", async (t) => {
     writeFileSync(caFile, comment + rootCertificates[0]!, "latin1");
     await assert.doesNotReject(() => new Client({ caFile }).close());
   }
+});
+
+test("a certificate and its key may have comments in Latin-1", async (t) => {
+  const { cert, key } = selfSigned(dnsName("client"));
+  const [certFile, keyFile] = [cert, key].map((pem) => {
+    const file = temporaryFile(t, "");
+    writeFileSync(file, `# Zürich\nfriendlyName: André\n${pem}# Malmö`, "latin1");
+    return file;
+  });
+  await assert.doesNotReject(() => new Client({ caFile: certFile, certFile, keyFile }).close());
 });
 
 test("an indented CA is read, and a disabled one is not", async (t) => {

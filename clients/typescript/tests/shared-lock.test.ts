@@ -304,6 +304,25 @@ test("300 shared callers behind an exclusive holder all finish", async (t) => {
   await Promise.all([exclusive.release(), ...holds]);
 });
 
+test("the refusal for a plain lock ends as its error, and other calls stay at their node", async (t) => {
+  const { client, acquire, inspect } = await fakeCluster(t, 3);
+  await client.inspect("other");
+  acquire.usually = failure(status.RESOURCE_EXHAUSTED, { effect: "none", retry_after_ms: "10" }, "LIMIT");
+  const refusal = {
+    name: "CallFailedError",
+    message: /refused by the test/,
+    isTemporary: true,
+    canHaveHadEffect: false,
+  };
+  for (const options of [{ timeoutMs: 100 }, { timeoutMs: 200, waitMs: 200 }]) {
+    for (const method of ["acquireShared", "acquireExclusive"] as const) {
+      await assert.rejects(client[method]("s", options), refusal);
+      await client.inspect("other");
+    }
+  }
+  assert.equal(new Set(inspect.nodes).size, 1);
+});
+
 test("a grant has events only once its work begins", async (t) => {
   const events: Event[] = [];
   const { cluster, client, untilWatches } = inMemory(t, { listener: (event) => events.push(event) });

@@ -73,7 +73,8 @@ test("a refusal has its cause, and its event is neither busy nor an outage", asy
 test("a detach that is refused changes nothing", async (t) => {
   const { cluster, client } = inMemory(t);
   const group = await client.acquireAll(["a", "b"]);
-  const [minimum, plain] = [await client.acquire("c", { atLeastMs: TTL_MS }), await client.acquire("d")];
+  const minimum = await client.acquire("c", { atLeastMs: TTL_MS, keepAfterFailure: true });
+  const plain = await client.acquire("d");
   await assert.rejects(client.detach(group.leases[0]!, TTL_MS), invalid("lease"));
   for (const other of [group, undefined, FIELDS])
     await assert.rejects(client.detach(other as never, TTL_MS), invalid("lease"));

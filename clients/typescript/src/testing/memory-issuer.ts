@@ -29,6 +29,8 @@ interface Lock {
   expiresAt: number;
   cancelExpiry?: () => void;
   onRevoked?: (how: EndedHow) => void;
+  /** Whether its work has returned, and only a minimum hold is left. */
+  isFinished?: boolean;
   /** The id of the resume that has made this grant. */
   resumedBy?: Uint8Array;
   /** In order, by holder. */
@@ -51,6 +53,14 @@ function plainRefusal(name: string): StatusError {
   return new StatusError(message, status.FAILED_PRECONDITION, { reason: "REFUSED", effect: "none" }, false);
 }
 
+function sharedRefusal(name: string): StatusError {
+  const message =
+    `\`${name}\` is held as a plain lock, which does not exclude the holders of a shared lock: let its holder take ` +
+    `the exclusive side, or use another name`;
+  const info = { reason: "LIMIT", effect: "none", retry_after_ms: "20" };
+  return new StatusError(message, status.RESOURCE_EXHAUSTED, info, false);
+}
+
 export class MemoryIssuer {
   /** Aborted during an outage. */
   outage = new AbortController();
@@ -67,6 +77,14 @@ export class MemoryIssuer {
     readonly name: string,
     private readonly nextToken: () => bigint,
   ) {}
+
+  /** Returns the temporary error for an acquire of one side of a shared lock, while a plain lock has its name. */
+  limitOf(resource: string): StatusError | undefined {
+    const name = sharedLockOf(resource);
+    if (!name || sharedLockOf(name)) return undefined;
+    const plain = this.#locks.get(name);
+    return plain && !plain.isFinished ? sharedRefusal(name) : undefined;
+  }
 
   acquire({ resource, holder, ttlMs, waitMs }: v1.AcquireRequest): AcquireResponse | Promise<AcquireResponse> {
     if (this.#sharedLocks.has(resource) && !sharedLockOf(resource)) throw plainRefusal(resource);
@@ -105,6 +123,7 @@ export class MemoryIssuer {
     const how = this.#ended.get(item.token);
     if (!lock) return how ? outcome("ended", { how }) : outcome("unknown", {});
     lock.ttlMs = Number(item.ttlMs) || lock.ttlMs;
+    lock.isFinished ||= item.finished;
     this.#startLease(item.resource, lock);
     return outcome("renewed", { leaseMs: BigInt(lock.ttlMs) });
   }

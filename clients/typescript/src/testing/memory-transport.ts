@@ -18,6 +18,14 @@ const CALLS_PER_TURN = 256;
 const unavailable = () =>
   new StatusError("the test has made the cluster unavailable", status.UNAVAILABLE, undefined, false);
 
+/** Reports a failed attempt, and waits for the next. Throws its error if the call has reached its `end`, by `nowMs`. */
+async function pause(error: StatusError, ms: number, end: number, parameters: CallParameters): Promise<void> {
+  parameters.onAnyFailure?.(error);
+  parameters.onFailure?.(error);
+  await sleep(Math.min(ms, end - nowMs()), parameters.signal, parameters.isBackground);
+  if (nowMs() >= end) throw error;
+}
+
 /** Passes the calls of one client to a `MemoryIssuer`. */
 export class MemoryTransport implements Transport {
   readonly cluster: Transport["cluster"];
@@ -44,11 +52,18 @@ export class MemoryTransport implements Transport {
     request: () => MessageInitShape<I>,
     parameters: CallParameters<MessageShape<O>> = {},
   ): Promise<MessageShape<O>> {
-    const { signal, onMessage, onUnknownEffect } = parameters;
+    const { signal, waitMs = 0, timeoutMs = this.timeoutMs, onMessage, onUnknownEffect } = parameters;
+    const end = nowMs() + waitMs + timeoutMs;
     if (++this.#calls % CALLS_PER_TURN === 0) await sleep(0, signal);
     signal?.throwIfAborted();
-    if (this.isUnavailable) await this.#outlastOutage(parameters);
+    if (this.isUnavailable) await this.#outlastOutage(parameters, end);
     const message: unknown = create<I>(method.input, request());
+    const acquire = method.name === Issuer.method.acquire.name ? (message as v1.AcquireRequest) : undefined;
+    for (let limit; acquire && (limit = this.issuer.limitOf(acquire.resource));) {
+      await pause(limit, Number(limit.info?.retry_after_ms), end, parameters);
+      if (this.isUnavailable) await this.#outlastOutage(parameters, end);
+      acquire.waitMs = BigInt(Math.max(0, Math.ceil(end - timeoutMs - nowMs())));
+    }
     const toResponse = (fields: object) => create<O>(method.output, fields as MessageInitShape<O>);
     if (onMessage) {
       const stop = this.issuer.watch(message as v1.WatchRequest, (events) => onMessage(toResponse({ events })));
@@ -75,17 +90,12 @@ export class MemoryTransport implements Transport {
   close(): void {}
 
   /** Fails one attempt after another, until the outage or the time of the call ends. */
-  async #outlastOutage(parameters: CallParameters): Promise<void> {
-    const { signal, waitMs = 0, timeoutMs = this.timeoutMs, isBackground, onFailure, onAnyFailure } = parameters;
-    const end = nowMs() + waitMs + timeoutMs;
+  async #outlastOutage(parameters: CallParameters, end: number): Promise<void> {
     const backoff = new Backoff<never>(true);
     while (this.isUnavailable) {
       const error = unavailable();
-      onAnyFailure?.(error);
-      onFailure?.(error);
       parameters.onOutage?.(error);
-      await sleep(Math.min(backoff.next([], false, []), end - nowMs()), signal, isBackground);
-      if (nowMs() >= end) throw error;
+      await pause(error, backoff.next([], false, []), end, parameters);
     }
     parameters.afterOutage?.(unavailable());
   }
