@@ -54,17 +54,19 @@ impl LockLost {
         self.cause.as_deref()
     }
 
-    /// The error with which the release of the lost lock ends.
-    pub(crate) fn into_release_error(self) -> Error {
-        let cause = self.cause().and_then(Error::last_cause).cloned();
-        let (resource, reason) = (self.resource, self.reason);
-        let error = Error::new("release", ErrorKind::Lost { resource, reason });
-        error.with_effect(true).with_cause(cause, None)
+    /// For how long this process was paused, had no CPU time, or blocked its runtime, if that explains the loss.
+    #[must_use]
+    pub fn stall(&self) -> Option<Duration> {
+        self.stall
     }
-}
 
-impl fmt::Display for LockLost {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// The message without its advice on the TTL, for a program that gives its own.
+    #[must_use]
+    pub fn without_advice(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| self.describe(f))
+    }
+
+    fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (resource, token) = (&self.resource, self.token);
         write!(
             f,
@@ -83,12 +85,29 @@ impl fmt::Display for LockLost {
         if let Some(stall) = self.stall {
             write!(
                 f,
-                "; this process was stalled for {:.1} s: it was paused, had no CPU time, or blocked its runtime. \
-                 A longer TTL outlasts such a stall",
+                "; this process was stalled for {:.1} s: it was paused, had no CPU time, or blocked its runtime",
                 stall.as_secs_f64()
             )?;
         }
         Ok(())
+    }
+
+    /// The error with which the release of the lost lock ends.
+    pub(crate) fn into_release_error(self) -> Error {
+        let cause = self.cause().and_then(Error::last_cause).cloned();
+        let (resource, reason) = (self.resource, self.reason);
+        let error = Error::new("release", ErrorKind::Lost { resource, reason });
+        error.with_effect(true).with_cause(cause, None)
+    }
+}
+
+impl fmt::Display for LockLost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.describe(f)?;
+        match self.stall {
+            Some(_) => f.write_str(". A longer TTL outlasts such a stall"),
+            None => Ok(()),
+        }
     }
 }
 

@@ -44,9 +44,6 @@ pub(super) struct LeaseTimes {
 impl LeaseTimes {
     /// The advice stays on the line of the reason, because schedulers may show only the last line.
     fn with_advice(self, reason: impl Display) -> String {
-        // After a stall, the library's message has its own advice, which lacks the figures.
-        let reason = reason.to_string();
-        let reason = reason.trim_end_matches(". A longer TTL outlasts such a stall");
         let ttl = duration::human(self.ttl);
         // An outage can begin just before a renewal, which is due after a third of the TTL.
         let outage = duration::human((self.ttl * 2 / 3).saturating_sub(self.grace));
@@ -231,7 +228,7 @@ impl<'a> Supervisor<'a> {
                 // After a pause of this process, check the lease first.
                 biased;
                 lost = &mut lost => Some(self.kill(Cause::Lease(match lost.reason() {
-                    LossReason::NotRenewed => self.times.with_advice(lost),
+                    LossReason::NotRenewed => self.times.with_advice(lost.without_advice()),
                     _ => lost.to_string(),
                 })).await),
                 end = &mut self.grant_end => Some(self.kill(Cause::Lease(end.to_string())).await),
