@@ -15,6 +15,7 @@ import asyncio
 from _thread import get_ident
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from importlib import import_module
 from typing import Any
 
 import grpc
@@ -48,6 +49,10 @@ _STALL_SECONDS = 0.02
 _IDLE_SECONDS = 0.02
 # gRPC has no other sign that a request has not left the process.
 _NOT_CONNECTED = "failed to connect to all addresses"
+
+# The modules of google.rpc import these only for their side effect, which a lazy import lacks.
+import_module("google.protobuf.any_pb2")
+import_module("google.protobuf.duration_pb2")
 
 
 class GrpcConnection(Connection):

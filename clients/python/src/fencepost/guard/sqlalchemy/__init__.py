@@ -21,6 +21,14 @@ if TYPE_CHECKING:  # This module needs greenlet.
 __all__ = ["araise_mark", "fenced", "include_name", "raise_mark"]
 
 
+def _add_listeners() -> None:
+    """These modules add them when they are imported. An import in a function is never lazy."""
+    from . import _attached, _dropped, _filters, _fingerprints, _loads, _replaced, _watch  # noqa: F401
+
+
+_add_listeners()
+
+
 @overload
 def fenced(
     target: Engine, tokens: Tokens, *, table: str = ..., issuer: str | None = ...

@@ -16,7 +16,6 @@ from .._driver_errors import is_read_only
 from .._drivers import autocommits
 from .._errors import TransactionError
 from .._locked_marks import record_locked
-from . import _loads  # noqa: F401 (it adds listeners)
 from ._attached import begin_period
 from ._filters import expire_all
 from ._reload import reload
