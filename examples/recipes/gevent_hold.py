@@ -34,12 +34,14 @@ from gevent.queue import Queue
 # A child that is silent for this long is killed. It includes the child's start on a busy machine.
 SILENCE_SECONDS = 30
 # How long a greenlet that is killed or has timed out waits for its release, which then continues in the background.
+# With a minimum hold, it waits for the whole release, because a retry that came sooner would be skipped.
 INTERRUPTED_SECONDS = 1
 
 # Each message has the number of its call and its length, and then a pickle.
 _HEADER = struct.Struct("!QI")
 _HEARTBEAT = 0  # No call has this number.
 _UNAVAILABLE = 14  # This gRPC status makes an error temporary.
+_FORKED = "it belongs to the parent process"
 _ENDED = "the child process that runs the client has ended"
 
 _numbers = itertools.count(1)
@@ -76,20 +78,22 @@ def hold(resource: str, *, at_most: float | timedelta, **options: float | timede
         lease.check()  # This worker may have been frozen since the grant.
         yield lease
     except BaseException as error:
-        has_failed = lease is not None and (lease._has_failed or _is_failure(error))
-        # Unlike `get`, `wait` raises no loss that would hide this error.
-        child.call("release", key, has_failed).wait(None if isinstance(error, Exception) else INTERRUPTED_SECONDS)
+        if lease is None or not _is_success(error):
+            is_patient = isinstance(error, Exception) or (lease is not None and options.get("at_least"))
+            # Unlike `get`, `wait` raises no loss that would hide this error.
+            child.call("release", key, True).wait(None if is_patient else INTERRUPTED_SECONDS)
+        elif child.end_reason != _FORKED:  # A fork exits through the block of its parent, which reports the job.
+            lease._call("release", lease._has_failed)
         raise
     lease._call("release", lease._has_failed)
 
 
-def _is_failure(error: BaseException) -> bool:
-    """A failure ends a minimum hold. After a kill or an interrupt, it is unknown whether the work is done."""
+def _is_success(error: BaseException) -> bool:
+    """Returns whether an exception ends the program with the exit code 0."""
     if isinstance(error, SystemExit):
-        return error.code not in (None, 0)
+        return error.code in (None, 0)
     # click and typer end a command with an exception named Exit, also after a success.
-    is_success = type(error).__name__ == "Exit" and getattr(error, "exit_code", None) == 0
-    return isinstance(error, Exception | gevent.Timeout) and not is_success
+    return type(error).__name__ == "Exit" and getattr(error, "exit_code", None) == 0
 
 
 @cache
@@ -238,7 +242,7 @@ def _encode(number: int, value: object) -> bytes:
 def _after_fork() -> None:
     """A fork copies all greenlets. They must neither read the parent's responses nor release its locks."""
     if _child:
-        _child.disconnect("it belongs to the parent process")
+        _child.disconnect(_FORKED)
 
 
 os.register_at_fork(after_in_child=_after_fork)
@@ -256,6 +260,8 @@ class _Holds:
 
     async def acquire(self, key: int, resource: str, options: dict[str, Any]) -> Fence:
         self.client = self.client or fencepost.Client()  # Only now, so that the worker gets the error of a wrong setting.
+        if options.get("at_least") is not None and not options.get("keep_after_failure"):
+            options["release_on_mark_failed"] = True
         held = self.client.hold(resource, **options)
         acquisition = asyncio.create_task(held.aacquire())
         self._holds[key] = held, acquisition
@@ -265,13 +271,21 @@ class _Holds:
     async def release(self, key: int, has_failed: bool) -> None:
         """Releases the lock, or leaves its queue."""
         if key in self._holds:
-            held, acquisition = self._holds.pop(key)
+            held, acquisition = self._holds[key]
             if not acquisition.done():
                 held.cancel()
             await asyncio.wait([acquisition])
-            if has_failed:
-                acquisition.result().mark_failed()
-            await held.arelease()
+            self._holds.pop(key, None)  # Only now, so that `close` finds the hold if this call was cancelled.
+            if not acquisition.cancelled() and not acquisition.exception():
+                if has_failed:
+                    acquisition.result().mark_failed()
+                await held.arelease()
+
+    async def close(self) -> None:
+        """Releases all locks. The worker has ended inside their blocks, so their jobs have failed."""
+        await asyncio.gather(*(self.release(key, has_failed=True) for key in self._holds), return_exceptions=True)
+        if self.client:
+            await self.client.aclose()
 
     async def check(self, key: int, resource: str) -> float:
         """Returns the seconds for which this answer is valid."""
@@ -318,8 +332,7 @@ async def _serve(worker_pid: int) -> None:
             task.add_done_callback(tasks.discard)
     for task in tasks:
         task.cancel()
-    if holds.client:
-        await holds.client.aclose()
+    await holds.close()
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 
 from wrong import FAULTS
@@ -78,7 +78,8 @@ def options(**fields):
         for name in ("ttl", "wait", "at_least", "at_most", "timeout")
         if fields.get(f"{name}_ms") is not None
     ]
-    others = {name: fields[name] for name in ("owner", "keep_after_failure") if name in fields}
+    plain = ("owner", "keep_after_failure", "release_on_mark_failed")
+    others = {name: fields[name] for name in plain if name in fields}
     return {name: fields[f"{name}_ms"] / 1000 for name in names} | others
 
 
@@ -88,6 +89,15 @@ def is_valid(lease):
     except fencepost.LeaseLostError:
         return False
     return True
+
+
+@contextmanager
+def marking_failures(lease):
+    try:
+        yield
+    except BaseException:
+        lease.mark_failed()
+        raise
 
 
 class WorkError(Exception):
@@ -113,6 +123,7 @@ class Threads:
 
     def __init__(self, client):
         self.client = client
+        self.lanes = ThreadPoolExecutor(LANES)
 
     @asynccontextmanager
     async def enter(self, hold: fencepost.Hold) -> AsyncIterator[fencepost.Lease]:
@@ -125,9 +136,20 @@ class Threads:
                 await asyncio.wrap_future(thread.submit(hold.__exit__, *sys.exc_info()))
 
     @asynccontextmanager
+    async def acquire(self, hold):
+        # `close` does not wait for the holds of its own thread, so this needs another one too.
+        with ThreadPoolExecutor(1) as thread:
+            lease = await asyncio.wrap_future(thread.submit(hold.acquire))
+            try:
+                with marking_failures(lease):
+                    yield lease
+            finally:
+                await asyncio.wrap_future(thread.submit(hold.release))
+
+    @asynccontextmanager
     async def enter_one_of_many(self, hold):
         # Without `with`, an open block needs no thread.
-        lease = await asyncio.to_thread(hold.acquire)
+        lease = await asyncio.wrap_future(self.lanes.submit(hold.acquire))
         try:
             yield lease
         finally:
@@ -201,6 +223,15 @@ class Tasks:
         return hold
 
     enter_one_of_many = enter
+
+    @asynccontextmanager
+    async def acquire(self, hold):
+        lease = await hold.aacquire()
+        try:
+            with marking_failures(lease):
+                yield lease
+        finally:
+            await hold.arelease()
 
     async def live_grants(self, prefix: str) -> list[fencepost.LiveGrant]:
         return [grant async for grant in self.client.alist(prefix)]
@@ -306,11 +337,14 @@ class Driver:
     async def _hold(self, id, hold, fields):
         block = self.blocks[id] = Block(asyncio.current_task(), [hold])
         block.ignores_close = fields.get("ignores_close", False)
+        enter = self.style.acquire if fields.get("handle") else self.style.enter
         try:
-            async with self.style.enter(hold) as lease:
+            async with enter(hold) as lease:
                 announce(id, lease)
                 self._watch(id, lease)
                 await block.end.wait()
+                if block.cancelled:
+                    raise fencepost.HoldCancelledError("the work was cancelled")
                 if block.failed:
                     raise WorkError
         except WorkError:
@@ -320,10 +354,7 @@ class Driver:
             except fencepost.LeaseLostError as loss:
                 if loss.cause != "released":
                     raise
-        if block.cancelled:
-            emit("cancelled", id=id)
-        else:
-            emit("released", id=id, lost=False)
+        emit("released", id=id, lost=False)
 
     def _watch(self, id, lease):
         block, loop = self.blocks[id], asyncio.get_running_loop()

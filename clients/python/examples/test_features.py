@@ -161,8 +161,9 @@ def test_failed_job_can_be_retried(client: Client) -> None:
     with pytest.raises(ConnectionError), client.hold("jobs/report", at_least=300):
         raise ConnectionError
 
-    hold = client.hold("jobs/report", at_least=300)  # The error has released the lock.
-    hold.acquire().mark_failed()  # Without a block, the client cannot see a failure.
+    # The error has released the lock. Without a block, the client cannot see a failure.
+    hold = client.hold("jobs/report", at_least=300, release_on_mark_failed=True)
+    hold.acquire().mark_failed()
     hold.release()
     assert client.inspect("jobs/report").holder is None
 

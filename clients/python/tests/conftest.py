@@ -33,6 +33,18 @@ class Clock:
         self.seconds += seconds
 
 
+def pytest_runtest_teardown():
+    """Ends the holds that a test has not released. `close` would wait for them as running work."""
+
+    def end_all(worker):
+        for operation in worker.operations.copy():
+            operation.close(spares_work=False)
+
+    for each in _fork.never_finalized.copy():
+        if isinstance(each, _runtime._Worker):
+            each.call(end_all, each)
+
+
 @pytest.fixture(autouse=True)
 def _no_variables(monkeypatch):
     for name in list(os.environ):

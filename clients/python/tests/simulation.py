@@ -203,7 +203,7 @@ class Simulation:
 
     async def take_for_job(self, at_least: float, wait: float = 0, locks: int = 1) -> None:
         """Acquires the locks of one hold with a minimum, one after another."""
-        holding = SingleHolding(["job"], Terms("holder", TTL, wait, Limits(at_least), 0, 0, True))
+        holding = SingleHolding(["job"], Terms("holder", TTL, wait, Limits(at_least), 0, 0))
         for _ in range(locks):
             await holding._take(self.services, "job", wait)
             holding._parts[-1].stop_renewing()

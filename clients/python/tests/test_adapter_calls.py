@@ -45,16 +45,19 @@ def test_only_the_first_release_reports_a_loss(client: Client, clock: Any) -> No
     asyncio.run(main())
 
 
-def test_lease_keeps_its_client_but_a_callback_does_not() -> None:
-    client, lost = MemoryCluster.isolated().client(), threading.Event()
-    lease, reference = client.hold("r").acquire(), weakref.ref(client)
-    lease.on_lost(lambda _: lost.set())
+@pytest.mark.parametrize("way", ["acquire", "__enter__"])
+def test_lock_keeps_its_client_until_it_ends(clock: Any, way: str) -> None:
+    client = MemoryCluster.isolated().client()
+    token = getattr(client.hold("r", ttl=600, at_most=5), way)().token
+    reference = weakref.ref(client)
     del client
     gc.collect()
-    assert reference()
-    del lease
-    gc.collect()
-    assert lost.wait(PATIENCE)
+    kept = reference()
+    assert kept
+    assert kept.inspect("r").token == token
+    del kept
+    clock.advance(5)
+    eventually(lambda: gc.collect() >= 0 and not reference())
 
 
 @pytest.mark.parametrize("at_most", [None, 2])

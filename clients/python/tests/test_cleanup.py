@@ -141,8 +141,8 @@ def test_cancelled_task_does_not_wait_for_a_silent_node(cluster, client, monkeyp
 
 
 @pytest.mark.parametrize("end", ["interrupt", "loss", "close"])
-def test_minimum_hold_outlasts_an_unknown_end(cluster, client, clock, end):
-    hold = client.hold("r", ttl=1, at_least=600)
+def test_kept_minimum_outlasts_every_end(cluster, client, clock, end):
+    hold = client.hold("r", ttl=1, at_least=600, keep_after_failure=True)
     with suppress(KeyboardInterrupt, LeaseLostError), hold as lease:
         clock.advance(100)
         if end == "interrupt":

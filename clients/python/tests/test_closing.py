@@ -36,6 +36,14 @@ def is_held(observer: Client, resource: str = "r") -> bool:
     return observer.inspect(resource).token is not None
 
 
+def release_on_loss(hold: Any) -> None:
+    def stop(_: LeaseLostError) -> None:
+        with suppress(LeaseLostError):
+            hold.release()
+
+    hold.acquire().on_lost(stop)
+
+
 class Work:
     """A block in another thread, which runs until `end` is set."""
 
@@ -58,17 +66,20 @@ def test_running_work_keeps_its_lock_beyond_the_ttl(
 ) -> None:
     client = memory.client(timeout=LONG)
     work = Work(background, client.hold_all(["a", "r"], ttl=2))
-    client.hold("acquired").acquire()
+    (acquired := client.hold("acquired", ttl=2)).acquire()
     closed = background(client.close)
     assert work.was_asked.wait(PATIENCE)
-    eventually(lambda: not is_held(observer, "acquired"))
     with pytest.raises(NotAcquiredError):
         observer.hold("r", wait=3).acquire()
-    assert not closed.done()
     work.end.set()
-    closed.result(PATIENCE)
     assert work.cause.result(PATIENCE) == "closed"
     assert not is_held(observer)
+    assert is_held(observer, "acquired")
+    assert not closed.done()
+    with pytest.raises(LeaseLostError, match="closed"):
+        acquired.release()
+    closed.result(PATIENCE)
+    assert not is_held(observer, "acquired")
 
 
 @pytest.mark.parametrize("ttl", [2, 600])
@@ -114,7 +125,7 @@ def test_close_releases_a_revoked_lock_only_after_its_work(
     cluster: FakeCluster, client: Client, clock: Any, background: Background
 ) -> None:
     work = revoked_work(cluster, client, clock, background)
-    client.hold("acquired").acquire()
+    release_on_loss(client.hold("acquired"))
     closed = background(client.close)
     cluster.await_calls("Release")
     assert cluster.resources("Release") == ["acquired"]
@@ -139,10 +150,10 @@ def test_revoked_work_that_outlasts_the_timeout_is_not_released(
 
 @pytest.mark.parametrize("way", ["call", "signal", "loop"])
 def test_block_that_closes_keeps_its_lock_until_its_end(
-    memory: MemoryCluster, observer: Client, way: str
+    memory: MemoryCluster, observer: Client, background: Background, way: str
 ) -> None:
     client = memory.client(timeout=LONG)
-    client.hold("acquired").acquire()
+    background(release_on_loss, client.hold("acquired")).result(PATIENCE)
     before = signal.signal(signal.SIGUSR1, lambda *_: client.close())
     with suppress(LeaseLostError), client.hold("r", ttl=600) as lease:
         if way == "call":
@@ -159,7 +170,9 @@ def test_block_that_closes_keeps_its_lock_until_its_end(
     assert not is_held(observer)
 
 
-def test_block_that_closes_is_released_after_slow_releases(cluster: FakeCluster) -> None:
+def test_block_that_closes_is_released_after_slow_releases(
+    cluster: FakeCluster, background: Background
+) -> None:
     def release_in_turn(_: object) -> None:
         with turn:
             time.sleep(0.1)
@@ -167,7 +180,8 @@ def test_block_that_closes_is_released_after_slow_releases(cluster: FakeCluster)
     turn = threading.Lock()
     client = Client(cluster.endpoints, timeout=2)
     for n in range(30):
-        client.hold(f"acquired/{n}", ttl=600, timeout=PATIENCE).acquire()
+        hold = client.hold(f"acquired/{n}", ttl=600, timeout=PATIENCE)
+        background(release_on_loss, hold).result(PATIENCE)
     cluster.script("Release", *[release_in_turn] * 30)
     with suppress(LeaseLostError), client.hold("r", ttl=600, timeout=PATIENCE):
         client.close()

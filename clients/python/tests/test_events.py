@@ -116,11 +116,12 @@ def test_semaphore_reports_only_its_outcome(memory, heard, background):
     with memory.client(listener=heard.append) as client:
         with pytest.raises(NotAcquiredError), client.hold_slot("s", 1, wait=0.05):
             pass
-        entered = background(client.hold_slot("s", 1, wait=PATIENCE).acquire)
+        entered = background((hold := client.hold_slot("s", 1, wait=PATIENCE)).acquire)
         eventually(lambda: client.inspect("s/slots/queue").token)
         memory.revoke("s/slots/0")
         entered.result(PATIENCE)
-    assert summary(heard) == ["not_acquired s", "acquired s/slots/0", "lost s/slots/0"]
+        hold.release()
+    assert summary(heard) == ["not_acquired s", "acquired s/slots/0", "released s/slots/0"]
     assert heard[0].duration >= 0.05
     assert heard[0].error is None
 
@@ -209,7 +210,8 @@ def test_listener_can_use_and_close_the_client(memory, monkeypatch):
         seen.append(event.kind)
 
     client = memory.client(timeout=2 * PATIENCE, listener=listener)
-    lease = client.hold("r").acquire()
+    with pytest.raises(LeaseLostError, match="closed"), client.hold("r") as lease:
+        eventually(lambda: lease.remaining() == 0)
     eventually(lambda: seen == [lease.token, "acquired", "lost"])
 
 

@@ -1,14 +1,18 @@
 """Which ends of the work keep a minimum hold."""
 
 import asyncio
+import sys
+import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
-from fake_cluster import eventually
+from fake_cluster import FakeCluster, eventually
 
-from fencepost import Client, InvalidArgumentError, LeaseLostError
+from fencepost import Client, InvalidArgumentError, LeaseLostError, _operation
 from fencepost.testing import MemoryCluster
 
 
@@ -24,7 +28,8 @@ class BadOutputError(Exception):
 
 
 FAILURES = [KeyError(), TimeoutError(), SystemExit(1), SystemExit("x"), Exit(1), BadOutputError()]
-OTHER_ENDS = [SystemExit(), SystemExit(0), Exit(0), KeyboardInterrupt(), asyncio.CancelledError()]
+INTERRUPTS = [KeyboardInterrupt(), asyncio.CancelledError(), GeneratorExit()]
+SUCCESSES = [SystemExit(), SystemExit(0), Exit(0)]
 
 
 def resume(client: Client, **options: Any) -> Any:
@@ -53,26 +58,85 @@ def is_held(client: Client, resource: str = "r") -> bool:
     return client.inspect(resource).token is not None
 
 
-@pytest.mark.parametrize("is_async", [False, True])
-@pytest.mark.parametrize("error", [*FAILURES, *OTHER_ENDS], ids=repr)
-def test_only_a_failure_releases(local: Client, error: BaseException, is_async: bool) -> None:
-    async def run() -> None:
-        with suppress(type(error)):
-            async with local.hold("r", at_least=600):
-                raise error
+def end_of_block(hold: Any, work: Callable[[], object], is_async: bool) -> BaseException | None:
+    """Returns what the caller of a block gets."""
 
-    if is_async:
-        asyncio.run(run())
-    else:
-        with suppress(type(error)), local.hold("r", at_least=600):
-            raise error
-    assert is_held(local) == (error in OTHER_ENDS)
+    async def run() -> BaseException | None:
+        try:
+            if is_async:
+                async with hold:
+                    work()
+            else:
+                with hold:
+                    work()
+        except BaseException as error:
+            return error
+        return None
+
+    return asyncio.run(run())
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("error", [*FAILURES, *INTERRUPTS, *SUCCESSES], ids=repr)
+def test_only_a_success_keeps_the_lock(local: Client, error: BaseException, is_async: bool) -> None:
+    assert end_of_block(local.hold("r", at_least=600), Mock(side_effect=error), is_async) is error
+    assert is_held(local) == (error in SUCCESSES)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("error", [*FAILURES, *INTERRUPTS, *SUCCESSES], ids=repr)
+def test_loss_replaces_only_a_success(error: BaseException, is_async: bool) -> None:
+    def work() -> None:
+        cluster.revoke("r")
+        raise error
+
+    cluster = MemoryCluster.isolated()
+    with cluster.client() as client:
+        end = end_of_block(client.hold("r"), work, is_async)
+    assert isinstance(end, LeaseLostError) if error in SUCCESSES else end is error
+
+
+def test_exit_reports_a_loss_that_only_the_release_finds(
+    cluster: FakeCluster, client: Client
+) -> None:
+    cluster.script("Release", {"ended": {"how": "ENDED_HOW_REVOKED"}})
+    with pytest.raises(LeaseLostError, match="revoked"), client.hold("r"):
+        sys.exit(0)
+
+
+@pytest.mark.parametrize("way", ["interrupt", "cancel"])
+def test_stopped_job_waits_for_a_slow_release(
+    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch, way: str
+) -> None:
+    released = threading.Event()
+    monkeypatch.setattr(_operation, "CANCELLED_SECONDS", 0)
+    cluster.script("Release", lambda _: time.sleep(0.1) or released.set())
+    hold = client.hold("r", at_least=600)
+    with suppress(KeyboardInterrupt, KeyError), hold:
+        if way == "interrupt":
+            raise KeyboardInterrupt
+        hold.cancel()
+        raise KeyError
+    assert released.is_set()
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_minimum_without_a_block_needs_an_option(local: Client, kind: str) -> None:
+    hold, resource = KINDS[kind](local, at_least=600)
+    before = local.inspect(resource)
+    message = "at_least: .*`with`.*release_on_mark_failed.*keep_after_failure"
+    with pytest.raises(InvalidArgumentError, match=message):
+        hold.acquire()
+    with pytest.raises(InvalidArgumentError, match=message):
+        asyncio.run(hold.aacquire())
+    assert local.inspect(resource) == before
 
 
 @pytest.mark.parametrize("keeps", [False, True])
 @pytest.mark.parametrize("kind", KINDS)
 def test_each_kind_of_hold_can_be_marked_as_failed(local: Client, kind: str, keeps: bool) -> None:
-    hold, resource = KINDS[kind](local, at_least=600, keep_after_failure=keeps)
+    options = {"keep_after_failure": keeps, "release_on_mark_failed": not keeps}
+    hold, resource = KINDS[kind](local, at_least=600, **options)
     lease = hold.acquire()
     lease.mark_failed()
     lease.check()
@@ -106,17 +170,20 @@ def test_maximum_hold_is_a_failure(local: Client, keeps: bool) -> None:
     assert is_held(local) == keeps
 
 
-def test_error_after_closing_is_no_failure() -> None:
+def test_block_that_closes_its_client_has_failed() -> None:
     cluster = MemoryCluster.isolated()
     with cluster.client() as client, cluster.client() as observer:
         with suppress(LeaseLostError), client.hold("r", at_least=600) as lease:
             client.close()
             lease.check()
-        assert is_held(observer)
+        assert not is_held(observer)
 
 
-def test_keeping_needs_a_minimum(local: Client) -> None:
+@pytest.mark.parametrize("option", ["keep_after_failure", "release_on_mark_failed"])
+def test_option_for_failures_needs_a_minimum(local: Client, option: str) -> None:
     makers: list[Callable[..., object]] = [local.hold, local.locked, local.hold_shared]
     for make in makers:
-        with pytest.raises(InvalidArgumentError, match="keep_after_failure: needs at_least"):
-            make("r", keep_after_failure=True)
+        with pytest.raises(InvalidArgumentError, match=f"{option}: needs at_least"):
+            make("r", **{option: True})
+        with pytest.raises(InvalidArgumentError, match=f"{option}: must be a bool"):
+            make("r", **{option: 0})

@@ -143,7 +143,8 @@ def test_waiter_gives_back_later_resources_without_events_or_a_minimum_hold(
     events: list[Event] = []
     occupied = memory.occupy("c")
     with memory.client(listener=events.append) as client:
-        entered = background(client.hold_all(list("abcd"), wait=3600, at_least=600).acquire)
+        hold = client.hold_all(list("abcd"), wait=3600, at_least=600, keep_after_failure=True)
+        entered = background(hold.acquire)
         eventually(lambda: client.inspect("c").waiters)
         assert [name for name in "abd" if client.inspect(name).token] == ["a", "b"]
         memory.revoke("c")
@@ -152,6 +153,7 @@ def test_waiter_gives_back_later_resources_without_events_or_a_minimum_hold(
         assert [lease.token - occupied for lease in group.values()] == [1, 2, 4, 5]
         eventually(lambda: len(events) >= 4)
         assert [(e.kind, e.resource) for e in events] == [("acquired", name) for name in "abcd"]
+        hold.release()
 
 
 def test_tries_beyond_a_quota_are_repeated_in_order(cluster: FakeCluster, client: Client) -> None:

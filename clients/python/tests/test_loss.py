@@ -112,7 +112,7 @@ def test_last_renewal_of_a_minimum_hold_reports_an_eviction(
     cluster: FakeCluster, client: Client
 ) -> None:
     cluster.script("Renew", {"outcomes": [ended("superseded")]})
-    hold = client.hold("r", at_least=600)
+    hold = client.hold("r", at_least=600, release_on_mark_failed=True)
     hold.acquire()
     assert cause_of(hold.release) == "superseded"
 

@@ -15,7 +15,7 @@ import pytest
 from fake_cluster import PATIENCE, FakeCluster, hang
 from simulation import NEVER, TTL, UNAVAILABLE, Exchange, Simulation
 
-from fencepost import CallFailedError, Client, _call, _cleanup, _client, _clock, _node
+from fencepost import CallFailedError, Client, _call, _cleanup, _client, _clock, _node, _operation
 from fencepost._attempt_error import AttemptError, Code
 from fencepost._cleanup import CleanupJob
 from fencepost._limits import Limits
@@ -243,12 +243,17 @@ def test_closing_in_an_outage_logs_two_lines_for_each_cause(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_cleanup, "_CLOSE_SECONDS_MIN", 0)
-    memory = MemoryCluster.isolated()
+    monkeypatch.setattr(_operation, "CANCELLED_SECONDS", 0)
+    memory, holds = MemoryCluster.isolated(), []
     with memory.client(timeout=0.05) as client:
         for n in range(20):
             client.hold(f"running/{n}", ttl=600, timeout=PATIENCE).__enter__()
-            client.hold(f"acquired/{n}", ttl=600, timeout=PATIENCE).acquire()
+            holds.append(client.hold(f"acquired/{n}", ttl=600, timeout=PATIENCE))
+            holds[-1].acquire()
         memory.set_available(False)
+        for hold in holds:
+            hold.cancel()  # so that `release` does not wait
+            hold.release()
         monkeypatch.setattr(_client, "own_blocks", lambda **_: lambda _: False)
     for cause in ("still runs", "may stay locked"):
         _, others = [line for line in caplog.messages if cause in line]

@@ -208,15 +208,23 @@ def test_timeout_gives_no_advice_on_addresses(memory, monkeypatch):
 
 @pytest.mark.parametrize("side", ["hold_shared", "hold_exclusive"])
 def test_plain_request_is_refused_beside_a_shared_lock(side: str) -> None:
-    with MemoryCluster.isolated().client() as client:
-        with getattr(client, side)("s"):
-            for call in (client.elect("s").acquire, client.locked("s", skip_if_busy=True)(print)):
-                with pytest.raises(CallFailedError, match="is in use as a shared lock") as caught:
-                    call()
-                assert not caught.value.is_temporary
-                assert not caught.value.can_have_had_effect
-        with client.hold("s") as plain, getattr(client, side)("s"):
-            plain.check()
+    with MemoryCluster.isolated().client() as client, getattr(client, side)("s"):
+        for call in (client.elect("s").acquire, client.locked("s", skip_if_busy=True)(print)):
+            with pytest.raises(CallFailedError, match="is in use as a shared lock") as caught:
+                call()
+            assert not caught.value.is_temporary
+            assert not caught.value.can_have_had_effect
+
+
+@pytest.mark.parametrize("side", ["hold_shared", "hold_exclusive"])
+def test_shared_lock_is_refused_until_the_plain_job_has_finished(client: Client, side: str) -> None:
+    with client.hold("s", at_least=600):
+        with pytest.raises(CallFailedError, match="is in use as a plain lock") as caught:
+            getattr(client, side)("s", wait=0.2, timeout=1).acquire()
+        assert caught.value.is_temporary
+        assert not caught.value.can_have_had_effect
+    with getattr(client, side)("s"):
+        assert client.inspect("s").token
 
 
 @pytest.mark.parametrize(

@@ -92,7 +92,7 @@ def test_holder_waiter_and_watch_outlast_a_short_outage(
     with memory.client(listener=events.append) as client, client.holders("r") as holders:
         with client.hold("r"):
             next(holders)
-            entered = background(client.elect("r").acquire)
+            entered = background((term := client.elect("r")).acquire)
             eventually(lambda: client.inspect("r").waiters)
             memory.set_available(False)
             clock.advance(10)
@@ -102,6 +102,7 @@ def test_holder_waiter_and_watch_outlast_a_short_outage(
         holder = next(holders)
         assert holder
         assert holder.token == entered.result(PATIENCE).token
+        term.release()
 
 
 def test_candidate_reports_each_timeout_and_logs_each_outage(
@@ -128,6 +129,7 @@ def test_candidate_reports_each_timeout_and_logs_each_outage(
         assert {(e.kind, e.reason) for e in events} == {("not_acquired", "unavailable")}
         memory.revoke("leader")
         term.result(PATIENCE).check()
+        hold.release()
 
 
 def wait_for_each_kind(

@@ -105,9 +105,12 @@ def test_waiting_hold_leaves_the_calls_in_progress_once(
     monkeypatch.setattr(_acceptance, "_ACCEPT_SECONDS_MAX", 2 * PATIENCE if is_answered else 0)
     cluster.script("Acquire", None if is_answered else hang)
     with Client(cluster.endpoints, timeout=PATIENCE) as client:
-        background(client.elect("r").acquire)
+        entered = background((hold := client.elect("r")).acquire)
         cluster.await_calls("Acquire")
         background(client.inspect, "r").result(PATIENCE / 2)
+        if is_answered:
+            entered.result(PATIENCE)
+            hold.release()
         (worker,) = client._runtime._workers.values()
     assert not any(worker.services.calls.window._permits)
 
@@ -149,7 +152,7 @@ def test_scheduled_job_and_cancellation_pass_the_starts_of_a_batch(
     hold.cancel()
     assert isinstance(cancelled.exception(PATIENCE), HoldCancelledError)
     background(asyncio.run, give_up()).result(PATIENCE)
-    background(client.hold("job", at_least=30).acquire).result(PATIENCE)
+    background(client.hold("job", at_least=30, keep_after_failure=True).acquire).result(PATIENCE)
     assert len(held_back) == 2
 
 

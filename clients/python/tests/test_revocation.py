@@ -9,7 +9,7 @@ from fencepost import CallFailedError, Client, LeaseLostError
 
 
 def test_revocation_ends_the_minimum(cluster: FakeCluster, client: Client, clock: Any) -> None:
-    hold = client.hold("r", at_least=30)
+    hold = client.hold("r", at_least=30, keep_after_failure=True)
     lease = hold.acquire()
     cluster.script("Renew", REVOKED_RENEWAL)
     clock.advance(11)
@@ -36,7 +36,5 @@ def test_last_renewal_is_finished_only_after_the_work(cluster: FakeCluster, clie
         pass
     client.hold("hung", at_least=30, keep_after_failure=True).acquire().move_at_most(0)
     cluster.await_calls("Renew", 2)
-    client.hold("closed", at_least=30).acquire()
-    client.close()
     sent = {item.resource: item.finished for r in cluster.requests("Renew") for item in r.items}
-    assert sent == {"returned": True, "hung": False, "closed": False}
+    assert sent == {"returned": True, "hung": False}

@@ -3,6 +3,7 @@ import copy
 import pickle
 import sqlite3
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import closing, nullcontext
@@ -29,6 +30,7 @@ Background = Callable[..., Future[Any]]
 
 EARLIER = TOKEN - 1
 HELD = {"held": {"holder": "other"}}
+THROTTLED = {"effect": "none", "retry_after_ms": "10"}
 
 
 def grant(suffix: str, token: int) -> dict[str, Any]:
@@ -120,10 +122,13 @@ def test_minimum_of_an_exclusive_hold_warns_once_for_each_client(
         with MemoryCluster.isolated().client() as client:
             with pytest.raises(InvalidArgumentError):
                 client.hold_exclusive("invalid", at_least=60, ttl=0)
-            client.hold("plain", at_least=60).acquire()
-            client.hold_exclusive("unlimited").acquire()
-            client.hold_exclusive(name, at_least=60).acquire().check()
-            client.hold_exclusive("second", at_least=60).acquire().check()
+            with (
+                client.hold("plain", at_least=60),
+                client.hold_exclusive("unlimited"),
+                client.hold_exclusive(name, at_least=60),
+                client.hold_exclusive("second", at_least=60) as lease,
+            ):
+                lease.check()
     assert caplog.messages == [
         f"the exclusive hold of {name} has a minimum hold, which blocks all shared holders for that"
         " time, even if this process dies while it waits: put the minimum hold on a separate plain"
@@ -156,10 +161,22 @@ def test_refusal_names_the_lowest_slot_holder_of_all_pages(
     cluster.script("List", {"grants": first, "next_page_token": "next"})
     cluster.script("List", {"grants": [grant("shared/9", 3)]})
     with pytest.raises(NotAcquiredError, match="holder-3") as refusal:
-        client.hold_exclusive("s", at_least=60).acquire()
+        client.hold_exclusive("s", at_least=60, keep_after_failure=True).acquire()
     assert (refusal.value.resource, refusal.value.holder) == ("s", "holder-3")
     assert cluster.resources("Release") == ["s/exclusive"]
     assert not cluster.calls["Watch"]
+
+
+def test_last_short_attempt_does_not_hide_the_refusal(cluster: FakeCluster, client: Client) -> None:
+    def time_out_late(call: object) -> None:
+        time.sleep(1)
+        fail("DEADLINE_EXCEEDED")(call)
+
+    client.inspect("s")
+    cluster.script("Acquire", fail("RESOURCE_EXHAUSTED", "LIMIT", **THROTTLED), time_out_late)
+    with pytest.raises(CallFailedError, match="RESOURCE_EXHAUSTED") as caught:
+        client.hold_exclusive("s", timeout=1).acquire()
+    assert caught.value.is_temporary
 
 
 def test_caller_waits_for_a_free_slot_after_four_tries(
@@ -327,10 +344,11 @@ def test_watch_in_memory_reports_an_end_that_a_grant_follows(
     memory = MemoryCluster.isolated()
     memory.occupy(f"s/{side.other}")
     with memory.client() as client:
-        entered = background(side.hold(client, wait=3600).acquire)
+        entered = background((hold := side.hold(client, wait=3600)).acquire)
         assert waiting.wait(PATIENCE)
         memory.occupy(f"s/{side.other}")
         entered.result(PATIENCE).check()
+        hold.release()
 
 
 def test_exclusive_holder_is_alone_among_many_tasks() -> None:

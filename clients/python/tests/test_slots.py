@@ -256,7 +256,9 @@ def test_waiter_polls_quietly_without_a_working_watch(
 def test_watch_in_memory_reports_an_expiry(background: Callable[..., Future[object]]) -> None:
     with MemoryCluster.isolated().client() as client:
         client.hold_slot("s", 1).acquire().detach(keep=0.3)
-        assert background(client.hold_slot("s", 1, wait=3600).acquire).result(PATIENCE)
+        hold = client.hold_slot("s", 1, wait=3600)
+        assert background(hold.acquire).result(PATIENCE)
+        hold.release()
 
 
 @pytest.mark.usefixtures("_no_polling")

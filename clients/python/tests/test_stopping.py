@@ -10,7 +10,7 @@ import textwrap
 import threading
 
 import pytest
-from fake_cluster import PATIENCE, TOKEN, eventually, granted, granted_from_queue, hang
+from fake_cluster import PATIENCE, TOKEN, eventually, fail, granted, granted_from_queue, hang
 
 from fencepost import Client, ClientClosedError, HoldCancelledError, LeaseLostError
 
@@ -20,14 +20,14 @@ def program(cluster):
     """Starts a process in which `client` is a client of the fake cluster."""
     started = []
 
-    def start(code):
+    def start(code, *flags):
         prelude = "import os, signal, sys, threading, fencepost\nclient = fencepost.Client()\n"
         variables = {
             "FENCEPOST_ENDPOINTS": ",".join(cluster.endpoints),
             "FENCEPOST_TIMEOUT": f"{PATIENCE}s",
             "PYTHONPATH": os.pathsep.join(sys.path),
         }
-        command = [sys.executable, "-c", prelude + textwrap.dedent(code)]
+        command = [sys.executable, *flags, "-c", prelude + textwrap.dedent(code)]
         started.append(subprocess.Popen(command, env=os.environ | variables, stdin=subprocess.PIPE))
         return started[-1]
 
@@ -137,20 +137,45 @@ def test_signal_also_ends_the_limited_wait_for_a_release(cluster, program):
     assert process.returncode == 7
 
 
-def test_close_withdraws_and_releases_everything(cluster, client, background):
+def test_close_withdraws_waiters_and_leaves_the_release_to_its_caller(cluster, client, background):
     cluster.script("Acquire", None, hang)
     hold = client.hold("held")
     hold.acquire()
     waiting = background(client.elect("wanted").__enter__)
     cluster.await_calls("Acquire", 2)
     client.close()
-    assert [request.resource for request in cluster.requests("Release")] == ["held"]
+    assert not cluster.calls["Release"]
     assert [request.resource for request in cluster.requests("Withdraw")] == ["wanted"]
     assert isinstance(waiting.exception(PATIENCE), ClientClosedError)
     with pytest.raises(LeaseLostError, match="closed"):
         hold.release()
+    assert cluster.resources("Release") == ["held"]
     with pytest.raises(ClientClosedError), client.hold("later"):
         pass
+
+
+def test_exit_names_the_lock_that_a_closed_client_leaves_behind(cluster, program, capfd):
+    process = program("""
+        with client:
+            client.hold("r").acquire()
+    """)
+    assert process.wait(PATIENCE / 2) == 0
+    assert "the work under r still runs" in capfd.readouterr().err
+    assert not cluster.calls["Release"]
+
+
+def test_errors_of_nodes_survive_lazy_imports(cluster, program):
+    cluster.script("Acquire", fail("UNAVAILABLE"), fail("PERMISSION_DENIED"))
+    process = program(
+        """
+        try:
+            client.hold("r").acquire()
+        except fencepost.CallFailedError as error:
+            sys.exit(error.code)
+        """,
+        "-Xlazy_imports=all",
+    )
+    assert process.wait(PATIENCE) == 7
 
 
 def test_unreachable_client_ends_its_thread_after_its_blocks(cluster):

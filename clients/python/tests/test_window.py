@@ -185,7 +185,7 @@ def test_holds_of_a_congested_client_try_different_slots_before_new_work(
     simulation: Simulation,
 ) -> None:
     async def take_slot() -> None:
-        search = _SlotSearch("s", 64, Terms("holder", 600, 60, Limits(), 0, 0, True))
+        search = _SlotSearch("s", 64, Terms("holder", 600, 60, Limits(), 0, 0))
         await search._try_on_arrival(simulation.services)
 
     simulation.script = lambda _: 0.01

@@ -82,10 +82,11 @@ def frozen_child() -> Iterator[None]:
 
 @case
 def failure_ends_the_minimum_hold(resource: str) -> None:
-    for error in (KeyError(), SystemExit(1), click.exceptions.Exit(1), gevent.Timeout()):
+    interrupts = (gevent.Timeout(), gevent.GreenletExit(), KeyboardInterrupt())
+    for error in (KeyError(), SystemExit(1), click.exceptions.Exit(1), *interrupts):
         with pytest.raises(type(error)), hold(resource, at_least=LONG, at_most=LONG):
             raise error
-        take(resource, wait=PATIENCE)
+        take(resource)
     with hold(resource, at_least=LONG, at_most=LONG) as lease:
         lease.mark_failed()
     take(resource)
@@ -93,12 +94,28 @@ def failure_ends_the_minimum_hold(resource: str) -> None:
 
 @case
 def minimum_hold_outlasts_other_ends(resource: str) -> None:
-    ends = [(SystemExit(0), False), (click.exceptions.Exit(0), False), (gevent.GreenletExit(), False), (KeyError(), True)]
+    ends = [(SystemExit(0), False), (click.exceptions.Exit(0), False), (gevent.GreenletExit(), True), (KeyError(), True)]
     for n, (error, keeps) in enumerate(ends):
         with pytest.raises(type(error)), hold(f"{resource}/{n}", at_least=LONG, at_most=LONG, keep_after_failure=keeps):
             raise error
         with pytest.raises(fencepost.NotAcquiredError):
             take(f"{resource}/{n}")
+
+
+@case
+def loss_replaces_a_successful_exit(resource: str) -> None:
+    for success in (SystemExit(0), click.exceptions.Exit(0)):
+        with lost("maximum_hold"), hold(resource, at_most=0.1):
+            take(resource, PATIENCE)
+            raise success
+
+
+@case
+def fork_can_exit_through_the_block_of_its_parent(resource: str) -> None:
+    with hold(resource, at_most=LONG):
+        if (fork := os.fork()) == 0:
+            sys.exit(0)
+        assert os.waitpid(fork, 0) == (fork, 0)
 
 
 @case
@@ -310,7 +327,7 @@ def freeze_as_waiter(resource: str) -> None:
 
 
 def die(resource: str, has_fork: bool = False) -> None:
-    with hold(resource, ttl=LONG, at_most=LONG):
+    with hold(resource, at_least=LONG, at_most=LONG):
         gevent.spawn(take, resource, LONG)
         await_waiters(resource, 1)
         print(child_pid(), flush=True)

@@ -244,6 +244,7 @@ class Calls:
         retry: Callable[[AttemptError], bool],
     ) -> Reply:
         backoff, began, timeouts = Backoff(), _clock.monotonic(), 0
+        limit: AttemptError | None = None  # if it has refused the previous attempt
         while True:
             answered, queued_at = self._router.newest_attempt, _clock.monotonic()
             while not await flow.enter():
@@ -290,12 +291,19 @@ class Calls:
                         each.retire_if_silent(each.connections[-1], began, is_urgent)
                 if node and (error.is_recall or error.is_excused or error.is_overloaded):
                     pause = self._router.plan_retry(node, error, backoff, sent, is_urgent)
+                elif node and error.is_limit and may_retry and not is_urgent:
+                    # The leader has refused this one request, so the node has not failed.
+                    pause = backoff.stay(node, error, 1)
                 else:
                     self._record_failure(node, error, may_retry, None if flow.has_wait else sent)
                     nodes = self._router.round_of(backoff)
                     pause = backoff.record([node] if node else nodes, error, nodes)
                 if not may_retry or pause >= budget.remaining():
+                    # An attempt that the deadline has cut short must not hide the cause.
+                    if limit and error.timed_out and budget.deadline - sent < ATTEMPT_SECONDS:
+                        raise self._failure(limit, budget) from None
                     raise self._failure(error, budget) from None
+                limit = error if error.is_limit else None
                 if not error.is_recall:
                     self._report_failure(error, backoff, budget)
                 if budget.wait and not error.is_outage():

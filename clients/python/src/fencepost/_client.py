@@ -124,6 +124,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         keep_after_failure: bool = False,
+        release_on_mark_failed: bool = False,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
         owner: str | None = None,
@@ -137,10 +138,12 @@ class Client:
             wait: The seconds to wait in the queue if the lock is not free: up to 86,400.
             at_least: The seconds that the lock stays held after the block has started, even if it
                 ends earlier or the process crashes: 0.1 to 86,400. It raises a lower `ttl`.
-                A failure releases the lock, so that a retry can run: an `Exception`, a `SystemExit`
-                that is no success, `at_most` or `Lease.mark_failed`. A cancellation, an interrupt
-                and a lost lease do not.
+                A failure releases the lock, so that a retry can run: a lost lease,
+                `Lease.mark_failed`, or any exception other than an exit with code 0. That includes
+                a cancellation and an interrupt.
             keep_after_failure: Apply `at_least` after a failure too, if the job must never repeat.
+            release_on_mark_failed: Your promise to call `Lease.mark_failed` after a failure. With
+                `at_least`, `Hold.acquire` needs this or `keep_after_failure`. Blocks need neither.
             at_most: The seconds after which the lease is lost. The lock is released 0.1 s later,
                 even if the block still runs. `Lease.move_at_most` moves this limit.
             timeout: Replaces the client's `timeout` for this hold. In an outage, entering fails
@@ -149,7 +152,9 @@ class Client:
                 without a slash. Two holds with one owner still exclude each other.
         """
         wait = _validate.seconds("wait", wait, 0)
-        limits = Limits.parse(at_least, at_most, timeout, keep_after_failure)
+        limits = Limits.parse(
+            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        )
         return Hold(self, resource, ttl, wait, limits, owner)
 
     def hold_slot(
@@ -161,6 +166,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         keep_after_failure: bool = False,
+        release_on_mark_failed: bool = False,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
         owner: str | None = None,
@@ -173,7 +179,9 @@ class Client:
         so each slot needs its own mark in a guard.
         """
         wait = _validate.seconds("wait", wait, 0)
-        limits = Limits.parse(at_least, at_most, timeout, keep_after_failure)
+        limits = Limits.parse(
+            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        )
         return SlotHold(self, resource, slots, ttl, wait, limits, owner)
 
     def hold_all(
@@ -184,6 +192,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         keep_after_failure: bool = False,
+        release_on_mark_failed: bool = False,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
         owner: str | None = None,
@@ -194,7 +203,9 @@ class Client:
         deadlock. They share one wait, during which the earlier locks are held.
         """
         wait = _validate.seconds("wait", wait, 0)
-        limits = Limits.parse(at_least, at_most, timeout, keep_after_failure)
+        limits = Limits.parse(
+            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        )
         return GroupHold(self, resources, ttl, wait, limits, owner)
 
     def hold_shared(
@@ -205,6 +216,7 @@ class Client:
         wait: Duration = 0,
         at_least: None = None,
         keep_after_failure: Literal[False] = False,
+        release_on_mark_failed: Literal[False] = False,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
         owner: None = None,
@@ -227,7 +239,7 @@ class Client:
             )
             raise InvalidArgumentError("at_least", reason)
         wait = _validate.seconds("wait", wait, 0)
-        limits = Limits.parse(None, at_most, timeout, keep_after_failure)
+        limits = Limits.parse(None, at_most, timeout, keep_after_failure, release_on_mark_failed)
         return SharedHold(self, resource, ttl, wait, limits, owner)
 
     def hold_exclusive(
@@ -238,6 +250,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         keep_after_failure: bool = False,
+        release_on_mark_failed: bool = False,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
         owner: None = None,
@@ -252,7 +265,9 @@ class Client:
         while it waits. Give it to a separate `hold`, and take the exclusive side inside that.
         """
         wait = _validate.seconds("wait", wait, 0)
-        limits = Limits.parse(at_least, at_most, timeout, keep_after_failure)
+        limits = Limits.parse(
+            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        )
         return ExclusiveHold(self, resource, ttl, wait, limits, owner)
 
     def elect(
@@ -262,6 +277,7 @@ class Client:
         ttl: Duration | None = None,
         at_least: Duration | None = None,
         keep_after_failure: bool = False,
+        release_on_mark_failed: bool = False,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
         owner: str | None = None,
@@ -270,7 +286,9 @@ class Client:
 
         During an outage, the listener gets "not_acquired" as "unavailable" after each `timeout`.
         """
-        limits = Limits.parse(at_least, at_most, timeout, keep_after_failure)
+        limits = Limits.parse(
+            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        )
         return Hold(self, resource, ttl, math.inf, limits, owner)
 
     def resume(
@@ -280,6 +298,7 @@ class Client:
         ttl: Duration | None = None,
         at_least: Duration | None = None,
         keep_after_failure: bool = False,
+        release_on_mark_failed: bool = False,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
     ) -> Hold:
@@ -289,9 +308,10 @@ class Client:
         for a ticket that has expired or was released. After `CallFailedError` or a cancellation,
         the ticket may be used up. With access control, use the same caller as the sender.
         """
-        return ResumeHold(
-            self, ticket, ttl, Limits.parse(at_least, at_most, timeout, keep_after_failure)
+        limits = Limits.parse(
+            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
         )
+        return ResumeHold(self, ticket, ttl, limits)
 
     def release_ticket(self, ticket: str) -> bool:
         """Releases the lock of a ticket, for example if its task could not be queued.
@@ -338,6 +358,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         keep_after_failure: bool = False,
+        release_on_mark_failed: bool = False,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
         owner: str | Callable[..., str] | None = None,
@@ -353,6 +374,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         keep_after_failure: bool = False,
+        release_on_mark_failed: bool = False,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
         owner: str | Callable[..., str] | None = None,
@@ -367,6 +389,7 @@ class Client:
         wait: Duration = 0,
         at_least: Duration | None = None,
         keep_after_failure: bool = False,
+        release_on_mark_failed: bool = False,
         at_most: Duration | None = None,
         timeout: Duration | None = None,
         owner: str | Callable[..., str] | None = None,
@@ -390,6 +413,7 @@ class Client:
                 wait=wait,
                 at_least=at_least,
                 keep_after_failure=keep_after_failure,
+                release_on_mark_failed=release_on_mark_failed,
                 at_most=at_most,
                 timeout=timeout,
                 owner=owner,
@@ -478,15 +502,15 @@ class Client:
             await result.await_done()
 
     def close(self) -> None:
-        """Withdraws all requests, stops running blocks, and releases the locks from `acquire`.
+        """Withdraws all requests, and stops running work: blocks, and holds from `acquire`.
 
-        A running block sees its lease as lost, with the cause "closed". The client renews it and
-        waits for the block for at most `timeout`. If the block still runs then, its lock expires.
-        It does not wait for a block that calls it, or for the tasks of an event loop that it
-        blocks. Their locks are released if they end within that time.
+        The work sees its lease as lost, with the cause "closed". The client renews it and waits for
+        the end of the block, or for `release`, for at most `timeout`. If the work still runs then,
+        its lock expires. It does not wait for the holds of its own caller, or of the tasks of an
+        event loop that it blocks. Their locks are released if they end within that time.
 
-        Minimum holds stay. It waits for as long as the cluster completes its releases. After about
-        `timeout` without a response, it gives up, and logs what is left.
+        The minimum holds of finished jobs stay. It waits for as long as the cluster completes its
+        releases. After about `timeout` without a response, it gives up, and logs what is left.
         """
         closed = self._runtime.close(own_blocks(blocks_thread=True))
         while True:

@@ -5,6 +5,7 @@ A caller waits only while it holds a prefix of its sorted list, so holds cannot 
 
 import asyncio
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from datetime import timedelta
 from typing import NoReturn
 
@@ -12,6 +13,7 @@ from . import _validate
 from ._acquisition import Acquisition
 from ._budget import Budget
 from ._call import out_of_time
+from ._cleanup import CleanupJob
 from ._errors import CallFailedError, InvalidArgumentError, LeaseLostError, NotAcquiredError
 from ._hold import BaseHold
 from ._holding import Holding, Terms, incomplete
@@ -19,6 +21,7 @@ from ._lease import Grant, Lease
 from ._lease_group import LeaseGroup
 from ._limits import Duration, Limits
 from ._operation import Services
+from ._promise import Promise
 from ._runtime import ParentClient
 
 _RESOURCES_MAX = 64
@@ -62,6 +65,27 @@ class GroupHold(BaseHold[LeaseGroup]):
 
 
 class _GroupHolding(Holding):
+    def clean_up(self, services: Services) -> list[CleanupJob]:
+        jobs, limits = super().clean_up(services), self.terms.limits
+        if not (jobs and limits.has_finished and limits.at_least) or limits.keep_after_failure:
+            return jobs
+        # A last renewal can reveal a loss. Then the job has failed, and the others must not stay.
+        done: Promise[None] = Promise()
+
+        def follow_up() -> None:
+            if limits.at_least and self.eviction():
+                limits.at_least = 0
+                for job in [job for job in jobs if not job.eviction]:
+                    jobs.append(release := CleanupJob(job.request, job.token, limits))
+                    release.done.listen(follow_up)
+                    services.cleanup.add(release)
+            if all(job.done.is_done() for job in jobs):
+                done.set(None)
+
+        for job in jobs.copy():
+            job.done.listen(follow_up)
+        return [replace(jobs[0], done=done)]
+
     async def work(self, services: Services) -> None:
         loop = asyncio.get_running_loop()
 

@@ -15,6 +15,7 @@ from ._errors import HoldCancelledError, LeaseLostError, with_effect
 from ._holding import Holding, SingleHolding, Terms
 from ._lease import Grant, Lease
 from ._limits import Duration, Limits
+from ._loss import FORKED
 from ._owner import parse_owner
 from ._promise import Promise
 from ._runtime import ParentClient
@@ -85,7 +86,7 @@ class BaseHold[T](ABC):
         def stop_waiting() -> None:
             if acquisition := self._acquisition:
                 if acquisition.result.is_done():
-                    acquisition.hurry(_operation.CANCELLED_SECONDS)
+                    acquisition.hurry(self._patience(asyncio.CancelledError))
                 else:
                     acquisition.stop(self._cancellation(), _operation.CANCELLED_SECONDS)
                     self._runtime.start_now(acquisition)
@@ -96,7 +97,9 @@ class BaseHold[T](ABC):
     def acquire(self) -> T:
         """Does what entering `with` does. A busy lock raises `NotAcquiredError`.
 
-        Keep this hold: the lease is renewed until `release`, `at_most` or the end of the client.
+        Keep this hold: the lease is renewed until `release` or `at_most`, and `Client.close` treats
+        it as running work. It cannot see a failure of that work, so `at_least` also needs
+        `release_on_mark_failed` or `keep_after_failure`.
         """
         return self._enter(has_block=False)
 
@@ -108,7 +111,7 @@ class BaseHold[T](ABC):
         """Does what leaving `with` does, so it can raise `LeaseLostError`. Any thread may call it.
 
         It does nothing the second time, or before the lock is acquired; `cancel` ends a wait.
-        If the work has failed, first call `Lease.mark_failed`, or `at_least` keeps the lock.
+        With `release_on_mark_failed`, first call `Lease.mark_failed` if the work has failed.
         """
         self.__exit__(None)
 
@@ -128,7 +131,7 @@ class BaseHold[T](ABC):
         acquisition = self._prepare(has_block)
         try:
             self._start(acquisition).wait()
-            return self._begin(acquisition, None)
+            return self._begin(acquisition, None, has_block)
         except BaseException:
             self._abandon(acquisition).wait(_operation.CANCELLED_SECONDS)
             raise
@@ -138,7 +141,7 @@ class BaseHold[T](ABC):
         acquisition = self._prepare(has_block)
         try:
             await self._start(acquisition).await_done()
-            return self._begin(acquisition, asyncio.get_running_loop())
+            return self._begin(acquisition, asyncio.get_running_loop(), has_block)
         except BaseException as error:
             stopped = self._abandon(acquisition)
             if isinstance(error, asyncio.CancelledError):
@@ -150,47 +153,54 @@ class BaseHold[T](ABC):
     ) -> None:
         if not self._unreleased.pop(None, False):
             return
-        patience = self._patience(error_type)
-        loss, released = self._release(patience, error)
+        patience, is_success = self._patience(error_type), error_type is None or _is_success(error)
+        loss, released = self._release(patience, is_success)
         released.wait(patience)
-        if error_type is None:
-            self._raise_loss(loss)
+        if is_success:
+            self._raise_loss(loss, error)
 
     async def __aexit__(
         self, error_type: type[BaseException] | None, error: BaseException | None = None, *_: object
     ) -> None:
         if not self._unreleased.pop(None, False):
             return
-        loss, released = self._release(self._patience(error_type), error)
+        patience, is_success = self._patience(error_type), error_type is None or _is_success(error)
+        loss, released = self._release(patience, is_success)
         await finish(released)
-        if error_type is None:
-            self._raise_loss(loss)
+        if is_success:
+            self._raise_loss(loss, error)
 
     def _patience(self, error_type: type[BaseException] | None) -> float:
         """Returns how long the end of the block waits for the release."""
         if self._cancelled or error_type in (asyncio.CancelledError, KeyboardInterrupt):
-            return _operation.CANCELLED_SECONDS
+            # A retry that comes before this release would find the minimum, and be skipped.
+            frees_retry = self._limits.at_least and not self._limits.keep_after_failure
+            return self._timeout if frees_retry else _operation.CANCELLED_SECONDS
         if error_type is GeneratorExit:  # The garbage collector may have interrupted other work.
             return min(_operation.FAILED_SECONDS, self._timeout)
         return self._timeout
 
-    def _raise_loss(self, loss: LeaseLostError | None) -> None:
+    def _raise_loss(self, loss: LeaseLostError | None, end: BaseException | None) -> None:
+        if end is not None and loss and loss.reason == FORKED.message:
+            return  # A forked child exits through the block of its parent, which reports the job.
         if loss := loss or (self._acquisition.eviction() if self._acquisition else None):
             raise loss
 
     def _prepare(self, has_block: bool) -> Holding:
         if self._acquisition:
             raise RuntimeError("a Hold can be entered only once; call Client.hold again")
+        if not has_block:
+            self._limits.check_without_block()
         # The name is made only now: forked copies of this object must not share it.
         holder = _settings.unique_holder(self._holder_start)
         caller, thread = current_caller(), threading.get_ident()
         limits = self._limits.copy()
-        terms = Terms(holder, self._ttl, self._wait, limits, caller, thread, has_block)
+        terms = Terms(holder, self._ttl, self._wait, limits, caller, thread)
         acquisition = self._holding(terms)
         if self._cancelled:
             self._runtime.report_unstarted(acquisition, self._cancellation())
             raise with_effect(self._cancellation(), False)
-        self._acquisition = acquisition
+        self._acquisition, acquisition.client = acquisition, self._client
         return acquisition
 
     def _start(self, acquisition: Holding) -> Promise[list[Grant]]:
@@ -199,12 +209,14 @@ class BaseHold[T](ABC):
             self.cancel()
         return acquisition.result
 
-    def _begin(self, acquisition: Holding, loop: asyncio.AbstractEventLoop | None) -> T:
+    def _begin(
+        self, acquisition: Holding, loop: asyncio.AbstractEventLoop | None, has_block: bool
+    ) -> T:
         self._grants = acquisition.result.get()
         acquisition.terms.limits.started = _clock.now()
         leases = [Lease(grant, loop, self) for grant in self._grants]
         self._leases = list(map(weakref.ref, leases))
-        if acquisition.terms.has_block:
+        if has_block:
             enter_block(acquisition)
         else:
             # The caller may pass the lock on, so its next hold need not be a nested one.
@@ -232,14 +244,15 @@ class BaseHold[T](ABC):
         return self._runtime.stop(acquisition, self._cancellation(), _operation.CANCELLED_SECONDS)
 
     def _release(
-        self, patience: float, error: BaseException | None
+        self, patience: float, is_success: bool
     ) -> tuple[LeaseLostError | None, Promise[None]]:
         assert self._acquisition
         try:
-            self._acquisition.terms.limits.has_finished = True
-            if _is_failure(error):
-                self._acquisition.terms.limits.has_failed = True
             losses = [grant.unwanted_loss() for grant in self._grants]
+            if not is_success or any(losses):
+                self._acquisition.terms.limits.has_failed = True
+            # This comes second, because the client's thread may already be cleaning up.
+            self._acquisition.terms.limits.has_finished = True
             for grant, loss in zip(self._grants, losses, strict=True):
                 if not loss:
                     grant.end()
@@ -259,7 +272,8 @@ class Hold(BaseHold[Lease]):
 
     Entering returns a `Lease`, or raises `NotAcquiredError` or `CallFailedError`. KeyboardInterrupt
     and task cancellation withdraw the request. Leaving releases the lock, and raises
-    `LeaseLostError` if the lease was lost and the block itself has raised nothing.
+    `LeaseLostError` if the lease was lost and the block has not failed itself. So a loss also
+    replaces an exit with code 0, such as `sys.exit(0)` or `typer.Exit()`.
 
     Where no block fits, call `acquire` and `release`.
 
@@ -284,13 +298,12 @@ class Hold(BaseHold[Lease]):
         return leases[0]
 
 
-def _is_failure(error: BaseException | None) -> bool:
-    """After a cancellation or an interrupt, it is unknown whether the work is done."""
+def _is_success(error: BaseException | None) -> bool:
+    """Returns whether an exception ends the program with the exit code 0."""
     if isinstance(error, SystemExit):
-        return error.code not in (None, 0)
+        return error.code in (None, 0)
     # click and typer end a command with an exception named Exit, also after a success.
-    is_success = type(error).__name__ == "Exit" and getattr(error, "exit_code", None) == 0
-    return isinstance(error, Exception) and not is_success
+    return type(error).__name__ == "Exit" and getattr(error, "exit_code", None) == 0
 
 
 async def finish(cleanup: Promise[None]) -> None:

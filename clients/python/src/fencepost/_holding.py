@@ -57,7 +57,6 @@ class Terms(NamedTuple):
     limits: Limits
     caller: int
     thread: int
-    has_block: bool  # False after `acquire`
 
     def is_inside(self, grant: Grant) -> bool:
         """Returns whether the caller runs in the block of a grant, perhaps in `asyncio.run`."""
@@ -79,6 +78,8 @@ class Holding(Operation[list[Grant]]):
     def __init__(self, names: Sequence[str], terms: Terms) -> None:
         super().__init__(terms.limits.timeout)
         self.terms = terms
+        # Keeps the client reachable, and so open, even if the caller drops the hold and its lease.
+        self.client: object = None
         # What the caller asks for: one name for each grant.
         self._names = names
         self._began = _clock.monotonic()
@@ -133,14 +134,18 @@ class Holding(Operation[list[Grant]]):
         return super().close(spares_work)
 
     def abandon(self, services: Services) -> None:
-        if self._has_running_work():
+        if self.warn_of_running_work(services):
             self._is_abandoned = True
-            for grant in self._grants:
-                services.calls.lock_warnings.warn(_ABANDONED, grant.fence.resource)
         self.close(spares_work=False)
 
+    def warn_of_running_work(self, services: Services) -> bool:
+        if is_running := self._has_running_work():
+            for grant in self._grants:
+                services.calls.lock_warnings.warn(_ABANDONED, grant.fence.resource)
+        return is_running
+
     def _has_running_work(self) -> bool:
-        has_started = self.terms.has_block and self.result.is_done() and self._error is None
+        has_started = self.result.is_done() and self._error is None
         return has_started and any(grant.protects_work() for grant in self._grants)
 
     def clean_up(self, services: Services) -> list[CleanupJob]:
@@ -153,7 +158,7 @@ class Holding(Operation[list[Grant]]):
                 part.stop_renewing()
             return []
         if (limits := self.terms.limits).at_least:
-            limits.apply_outcome({loss.cause for g in self._grants if (loss := g.unwanted_loss())})
+            limits.apply_outcome()
         detachment = self._detachments.get(None)
         if detachment and detachment.is_acknowledged and not detachment.is_abandoned:
             return []
@@ -162,6 +167,7 @@ class Holding(Operation[list[Grant]]):
         return jobs
 
     def finish(self, error: Exception | None = None) -> None:
+        self.client = None
         super().finish(error)
         self._fail_detachment(self._error or error)
 
@@ -282,7 +288,7 @@ class Holding(Operation[list[Grant]]):
     async def _hold(self) -> None:
         """Passes the grants to the caller. Returns when they must be released."""
         limits = self.terms.limits
-        # The caller corrects this. Until then, closing the client must keep the minimum hold.
+        # The caller corrects this when its work starts.
         limits.started = _clock.now()
         self.result.set(self._grants)
         await self._await_maximum_or_detach()

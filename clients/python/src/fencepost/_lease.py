@@ -195,7 +195,7 @@ class Lease:
     ) -> None:
         self._grant = grant
         self._loop = loop
-        self._hold = hold  # keeps the client reachable, and so open, until the release
+        self._hold = hold  # until the release, because it keeps the client reachable
 
     @property
     def token(self) -> int:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from . import _clock, _validate
-from ._errors import InvalidArgumentError, LossCause
+from ._errors import InvalidArgumentError
 from ._loss import Loss
 from ._promise import Promise
 
@@ -16,6 +16,12 @@ _DEFAULT_TTL = 30
 # With a lower default, a slow grant could expire before it arrives.
 _DEFAULT_TTL_MIN = 2
 
+_UNSEEN_FAILURE = (
+    "`acquire` cannot see that the job has failed, so its retry would be skipped; run the job in a"
+    " `with` block or under `Client.locked`, or pass release_on_mark_failed=True and call"
+    " `mark_failed` after a failure, or pass keep_after_failure=True"
+)
+
 
 @dataclass
 class Limits:
@@ -25,7 +31,9 @@ class Limits:
     at_most: float = math.inf
     timeout: float | None = None  # replaces that of the client
     keep_after_failure: bool = False
-    # Whether the work has raised an error, or its holder has called `mark_failed`.
+    # The holder's promise to call `mark_failed`, without which `acquire` refuses a minimum.
+    release_on_mark_failed: bool = False
+    # Whether the hold has ended with an error, or its holder has called `mark_failed`.
     has_failed: bool = False
     # Whether the holder has ended the hold. Otherwise, its work may still run.
     has_finished: bool = False
@@ -41,15 +49,19 @@ class Limits:
         at_least: Duration | None,
         at_most: Duration | None,
         timeout: Duration | None,
-        keep_after_failure: bool = False,
+        keep_after_failure: bool,
+        release_on_mark_failed: bool,
     ) -> Limits:
-        if not isinstance(keep_after_failure, bool):
-            reason = f"must be a bool, not {type(keep_after_failure).__name__}"
-            raise InvalidArgumentError("keep_after_failure", reason)
-        if keep_after_failure and at_least is None:
-            reason = "needs at_least, which says how long the lock stays held"
-            raise InvalidArgumentError("keep_after_failure", reason)
-        limits = Limits(keep_after_failure=keep_after_failure)
+        limits = Limits()
+        if keep_after_failure is not False:
+            _check_failure_option("keep_after_failure", keep_after_failure, at_least)
+            limits.keep_after_failure = True
+        if release_on_mark_failed is not False:
+            _check_failure_option("release_on_mark_failed", release_on_mark_failed, at_least)
+            if keep_after_failure:
+                reason = "contradicts keep_after_failure; use only one of them"
+                raise InvalidArgumentError("release_on_mark_failed", reason)
+            limits.release_on_mark_failed = True
         if timeout is not None:
             limits.timeout = _validate.seconds("timeout", timeout, 0.001)
         if at_least is not None:
@@ -63,7 +75,18 @@ class Limits:
 
     def copy(self) -> Limits:
         """Returns the same options for another hold. `dataclasses.replace` is much slower."""
-        return Limits(self.at_least, self.at_most, self.timeout, self.keep_after_failure)
+        return Limits(
+            self.at_least,
+            self.at_most,
+            self.timeout,
+            self.keep_after_failure,
+            self.release_on_mark_failed,
+        )
+
+    def check_without_block(self) -> None:
+        """Refuses a minimum that would silently skip the retry of a failed job."""
+        if self.at_least and not (self.keep_after_failure or self.release_on_mark_failed):
+            raise InvalidArgumentError("at_least", _UNSEEN_FAILURE)
 
     def choose_ttl(self, ttl: Duration | None) -> float:
         """The minimum must survive a crash, and a default TTL should not outlast the maximum."""
@@ -79,10 +102,10 @@ class Limits:
         if change := self.change:
             change.set(None)
 
-    def apply_outcome(self, losses: set[LossCause]) -> None:
-        """Drops the minimum after a failure. Only the maximum is a loss that counts as one."""
-        has_failed = losses == {"maximum_hold"} if losses else self.has_failed
-        if has_failed and not self.keep_after_failure:
+    def apply_outcome(self) -> None:
+        """Drops the minimum, unless the holder has ended the hold with a success."""
+        has_succeeded = self.has_finished and not self.has_failed
+        if not has_succeeded and not self.keep_after_failure:
             self.at_least = 0
 
     def until_minimum(self, now: _clock.Instant) -> float:
@@ -97,3 +120,10 @@ class Limits:
         moved = self.moved
         limit = f", {moved[1]:g} s after it was last moved" if moved else f" of {self.at_most:g} s"
         return Loss("maximum_hold", f"the hold has reached its maximum{limit}")
+
+
+def _check_failure_option(field: str, value: object, at_least: Duration | None) -> None:
+    if not isinstance(value, bool):
+        raise InvalidArgumentError(field, f"must be a bool, not {type(value).__name__}")
+    if at_least is None:
+        raise InvalidArgumentError(field, "needs at_least, which says how long the lock stays held")

@@ -1,4 +1,4 @@
-"""The locking rules of a cluster, in memory. Only an outage makes the client repeat a call."""
+"""The locking rules of a cluster, in memory. Only an outage or a refusal repeats a call."""
 
 import itertools
 import math
@@ -44,6 +44,11 @@ _IN_SHARED_USE = (
     " exclude: take the exclusive or the shared side, as in `fencepost hold {0} --exclusive`, or"
     " use another name"
 )
+_IN_PLAIN_USE = (
+    "RESOURCE_EXHAUSTED: `{0}` is in use as a plain lock, which does not exclude the holders of a"
+    " shared lock: let its holder take the exclusive side, as in `fencepost hold {0} --exclusive`,"
+    " or rename one of the locks"
+)
 
 
 @dataclass(eq=False)
@@ -54,6 +59,7 @@ class _Claim:
     token: int = 0
     expires: float = math.inf
     lease: Grant | None = None
+    is_finished: bool = False  # whether only a minimum hold keeps the grant
 
 
 @dataclass
@@ -161,8 +167,14 @@ class MemoryTransport(Transport):
         if not self._is_available:
             raise AttemptError(_UNAVAILABLE, was_sent=False)
 
-    def refuse_beside_shared_lock(self, name: str) -> None:
-        if shared_lock_of(name):
+    def refuse_mixed_use(self, name: str) -> None:
+        """A plain lock and the shared lock of the same name would not exclude each other."""
+        if lock := shared_lock_of(name):
+            with self.resource(lock) as plain:
+                is_in_use = plain.queue or (plain.owner and not plain.owner.is_finished)
+                if is_in_use and not shared_lock_of(lock):
+                    info = {"reason": "LIMIT", "effect": "none", "retry_after_ms": "500"}
+                    raise AttemptError(_IN_PLAIN_USE.format(lock), Code.RESOURCE_EXHAUSTED, info)
             return
         for part in list(self._shared_parts.get(name, ())):
             with self.resource(part) as resource:
@@ -280,7 +292,7 @@ class _MemoryConnection(Connection):
             outages = self._cluster.outages
             if resource.owner and resource.owner.request.request_id == request.request_id:
                 return pb.AcquireResponse(granted=_granted(resource.owner, after_wait=True))
-            self._cluster.refuse_beside_shared_lock(request.resource)
+            self._cluster.refuse_mixed_use(request.resource)
             if resource.owner and not request.wait_ms:
                 return pb.AcquireResponse(held=pb.Held(holder=resource.owner.request.holder))
             if request.attempt > 1:  # The client starts again, with the rest of its wait.
@@ -328,6 +340,7 @@ class _MemoryConnection(Connection):
                 return pb.RenewOutcome(ended=pb.Ended(how=how))
             if not resource.owner or not resource.is_held_by(item.holder, item.token):
                 return pb.RenewOutcome(unknown=pb.Unknown())
+            resource.owner.is_finished |= item.finished
             resource.renew(resource.owner, item.ttl_ms)
             return pb.RenewOutcome(renewed=pb.Renewed(lease_ms=resource.owner.request.ttl_ms))
 

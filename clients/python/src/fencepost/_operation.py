@@ -85,6 +85,10 @@ class Operation[T](ABC):
     def abandon(self, services: Services) -> None:  # noqa: B027
         """Ends an operation whose work has outlasted `close`, and lets its locks expire."""
 
+    def warn_of_running_work(self, services: Services) -> bool:
+        """Logs the locks that a closed client leaves behind, and returns whether there are any."""
+        return False
+
     def hurry(self, patience: float) -> None:
         """Shortens the wait for the cleanup, now or later."""
         self._patience = min(self._patience, patience)

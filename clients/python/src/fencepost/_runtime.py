@@ -170,7 +170,7 @@ class _Worker:
         self.pid = os.getpid()
         # The unfinished operations, with their tasks once they have started.
         self.operations: dict[Operation[Any], asyncio.Task[None] | None] = {}
-        # Its value says whether the client is unreachable. Then no block can be running, and the
+        # Its value says whether the client is unreachable. Then no work can be running, and the
         # cleanup may take all its time.
         self.closing: Promise[bool] = Promise()
         self.finished: Promise[None] = Promise()
@@ -329,8 +329,7 @@ class _Worker:
     async def _close_operations(self) -> dict[Operation[Any], asyncio.Task[None]]:
         """Returns the operations whose work still runs, when the others have begun to clean up."""
         started = {operation: task for operation, task in self.operations.copy().items() if task}
-        spares_work = not self.closing.get()
-        running = {each: task for each, task in started.items() if each.close(spares_work)}
+        running = {each: task for each, task in started.items() if each.close(spares_work=True)}
         if stopped := [task for each, task in started.items() if each not in running]:
             await asyncio.wait(stopped)
         self.services.calls.window.open()
@@ -352,5 +351,8 @@ class _Worker:
 def _report_unfinished_cleanup() -> None:
     for each in never_finalized.copy():
         if isinstance(each, _Worker) and each.pid == os.getpid():
+            if each.closing.is_done():  # `close` has not waited for the work of its caller.
+                for operation in each.operations.copy():
+                    operation.warn_of_running_work(each.services)
             each.services.cleanup.report("the process exits")
             each.services.calls.lock_warnings.flush()
