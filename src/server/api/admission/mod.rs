@@ -10,7 +10,7 @@
 //! | [`fair_queue`] | Does this caller leave enough to the others? | before the call is forwarded, and before it is executed | it waits |
 //! | [`quotas`] | Does this caller stay within its limits in the access file? | the leader, before a proposal | refused |
 //!
-//! Beside the quotas, [`shared_locks`] refuses a plain acquire of a name whose shared lock is in use.
+//! Beside the quotas, [`shared_locks`] keeps a plain lock and the shared lock of the same name apart.
 //!
 //! None of these decisions is in the log. So replicas stay equal while their settings or access files differ, and a refusal
 //! says nothing about another copy of the same request.

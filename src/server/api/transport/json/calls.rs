@@ -262,9 +262,11 @@ pub(super) async fn call_method<M: Method>(
     response.map_err(|status| failure(&status))
 }
 
-/// The cluster remembers a refusal at its limits, and would repeat it for the same request id.
+/// The cluster remembers a refusal at its limits, and would repeat it for the same request id. That is not so
+/// if the refusal asks for a retry.
 fn advise_new_id(mut failure: Failure) -> Failure {
-    if (failure.reason, failure.effect) == (Reason::Limit, Effect::None) {
+    if (failure.reason, failure.effect, failure.retry_after) == (Reason::Limit, Effect::None, None)
+    {
         failure
             .message
             .push_str("; if this persists, use a new request_id");
