@@ -108,11 +108,9 @@ impl Language {
         self.name != RUST.name
     }
 
-    pub(super) fn reason_after_closing(self) -> &'static str {
-        match self.can_close() {
-            true => "closed",
-            false => "released",
-        }
+    /// Whether this command has a form in which the library cannot see the result of the work.
+    pub(super) fn has_handle(self, op: &str) -> bool {
+        self.name != GO.name || matches!(op, "hold" | "resume")
     }
 
     /// Whether the client stays behind a proxy without a setting. Each release of Rust has called the advertised leader.

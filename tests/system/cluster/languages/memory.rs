@@ -13,7 +13,7 @@ use super::{
     fixture::{Backend, Fixture},
     following,
     language::{Language, start_warm},
-    loss, many_locks, scheduled, several, shared, slots, tickets, time_to_stop, timeouts,
+    loss, many_locks, minimum, scheduled, several, shared, slots, tickets, time_to_stop, timeouts,
     trials::meets_deadline,
 };
 
@@ -38,16 +38,22 @@ pub(super) async fn in_memory(language: Language) {
     basics::without_a_network(fixture).await;
     several::without_a_network(fixture).await;
     slots::without_a_network(fixture).await;
-    scheduled::minimum(fixture).await;
-    scheduled::maximum(fixture).await;
     tickets::without_a_network(fixture).await;
     many_locks::a_list_has_all_pages_of_its_prefix(fixture).await;
     following::each_change_is_reported(fixture).await;
     basics::closing_withdraws_and_releases(fixture).await;
 }
 
+pub(super) async fn scheduled_jobs_in_memory(language: Language) {
+    let fixture = &start(language).await;
+    scheduled::maximum(fixture).await;
+    minimum::without_a_network(fixture, language).await;
+}
+
 pub(super) async fn shared_locks_in_memory(language: Language) {
-    shared::without_a_network(&start(language).await).await;
+    let fixture = &start(language).await;
+    shared::without_a_network(fixture).await;
+    shared::beside_a_plain_lock(fixture).await;
 }
 
 pub(super) async fn outage_in_memory(language: Language) {

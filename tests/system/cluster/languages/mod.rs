@@ -40,6 +40,7 @@ mod loss;
 mod many_locks;
 mod members;
 mod memory;
+mod minimum;
 mod mixed;
 mod names;
 mod network;
@@ -97,7 +98,7 @@ macro_rules! long_cases {
             network::bad_network, outage::all_nodes_down, security::tls_and_access,
             several::several_resources, slot_marks::late_holder_of_a_slot, slots::semaphores,
             several_calls::calls_for_several, slot_calls::calls_for_slots,
-            shared::shared_locks, shared::calls_for_shared_locks,
+            shared::shared_locks, shared::calls_for_shared_locks, shared::shared_beside_plain,
             events::events, scheduled::scheduled_jobs, throttling::throttling,
             tickets::tickets, ticket_faults::tickets_on_a_bad_network, timeouts::timeout_of_one_hold,
             members::unused_members, members::member_with_a_wrong_certificate,
@@ -116,7 +117,7 @@ macro_rules! package_cases {
         cases! {
             $language,
             basics::basics, memory::in_memory, memory::outage_in_memory, memory::shared_locks_in_memory,
-            closing::closing_with_running_work, programs::example, programs::service
+            memory::scheduled_jobs_in_memory, closing::closing_with_running_work, programs::example, programs::service
             $(, $file::$case)*
         }
     };
@@ -167,6 +168,7 @@ mod python_async {
         several_calls::calls_for_several, slot_calls::calls_for_slots,
         slow_node::slow_node, recall::recalled_waiter, time_to_stop::time_to_stop,
         shared::shared_locks, shared::calls_for_shared_locks, memory::shared_locks_in_memory,
+        shared::shared_beside_plain, memory::scheduled_jobs_in_memory,
         outage::all_nodes_down, scheduled::scheduled_jobs, security::tls_and_access,
         pinned::pinned_client_recovers, busy_or_outage::an_outage_is_not_a_busy_lock,
         closing::closing_with_running_work, revocation::pending_revocations, early_grants::early_grants,

@@ -1,4 +1,4 @@
-//! The minimum and the maximum of a hold.
+//! The maximum of a hold, and how both of its limits change the TTL. [`minimum`] has the other steps of this case.
 
 use std::time::{Duration, Instant};
 
@@ -7,19 +7,19 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{
-    commands::{LONG, NO_WAIT, unique},
+    commands::{LONG, unique},
     driver::Driver,
     fixture::{Backend, Fixture},
     language::Language,
+    minimum,
     trials::meets_deadline,
 };
 
-const SECOND_MS: u64 = 1_000;
-const HOUR_MS: u64 = 3_600_000;
+pub(super) const SECOND_MS: u64 = 1_000;
+pub(super) const HOUR_MS: u64 = 3_600_000;
 
 pub(super) async fn scheduled_jobs(language: Language) {
     let fixture = &Fixture::with_nodes(language, 1).await;
-    minimum(fixture).await;
     if language.has_maximum_hold() {
         tokio::join!(
             maximum(fixture),
@@ -28,15 +28,7 @@ pub(super) async fn scheduled_jobs(language: Language) {
         );
     }
     the_lease_covers_the_minimum_from_the_start(fixture).await;
-    closing_keeps_the_minimum(fixture, language).await;
-}
-
-pub(super) async fn minimum(fixture: &Fixture<impl Backend>) {
-    bad_limits_name_their_field(&fixture.driver).await;
-    a_late_scheduler_skips_a_short_job(fixture).await;
-    a_retry_runs_after_a_failure(fixture).await;
-    the_next_period_finds_the_lock_free(fixture).await;
-    a_job_that_did_not_start_keeps_nothing(fixture).await;
+    minimum::without_a_network(fixture, language).await;
 }
 
 pub(super) async fn maximum(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
@@ -84,79 +76,6 @@ pub(super) async fn hold(driver: &Driver, op: &str, fields: Value) -> (String, V
     };
     driver.expect(&id, event).await;
     (id, resources)
-}
-
-async fn bad_limits_name_their_field(driver: &Driver) {
-    for minimum in [99, 24 * HOUR_MS + 1] {
-        let (id, _) = request(driver, "hold", json!({"at_least_ms": minimum}));
-        driver.expect_invalid(&id, "at_least").await;
-    }
-    let (id, _) = request(driver, "hold", json!({"keep_after_failure": true}));
-    driver.expect_invalid(&id, "keep_after_failure").await;
-}
-
-async fn a_late_scheduler_skips_a_short_job(
-    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
-) {
-    for op in ["hold", "hold_slot", "hold_all"] {
-        for (end, event) in [("release", "released"), ("cancel", "cancelled")] {
-            let (id, resources) = hold(driver, op, json!({"at_least_ms": HOUR_MS})).await;
-            driver.send(end, &id);
-            driver.expect(&id, event).await;
-            for resource in resources {
-                let late = unique("late");
-                driver.request_as(&late, &resource, LONG, NO_WAIT);
-                driver.expect(&late, "not_acquired").await;
-                assert!(fixture.inspect(&resource).await.grant.is_some());
-            }
-        }
-    }
-}
-
-/// Unless the job has asked to keep its minimum.
-async fn a_retry_runs_after_a_failure(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
-    for keeps in [false, true] {
-        let limits = json!({"at_least_ms": HOUR_MS, "keep_after_failure": keeps});
-        let mut jobs = Vec::new();
-        for op in ["hold", "hold_slot", "hold_all", "hold_exclusive"] {
-            jobs.push(hold(driver, op, limits.clone()).await);
-        }
-        let (mut fields, detached) = (limits, unique("detached"));
-        fields["ticket"] = driver.new_ticket(&detached).await.into();
-        fields["wait_ms"] = Value::Null;
-        jobs.push((hold(driver, "resume", fields).await.0, vec![detached]));
-
-        for (id, resources) in jobs {
-            driver.send_with("release", &id, json!({"failed": true}));
-            assert_eq!(driver.expect(&id, "released").await["lost"], false);
-            for resource in resources {
-                let is_held = fixture.inspect(&resource).await.grant.is_some();
-                assert_eq!(is_held, keeps, "{resource}");
-            }
-        }
-    }
-}
-
-/// The TTL is much longer than the minimum.
-async fn the_next_period_finds_the_lock_free(
-    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
-) {
-    let started = Instant::now();
-    let (id, _) = hold(driver, "hold", json!({"at_least_ms": SECOND_MS})).await;
-    driver.release_held(&id).await;
-    fixture.wait_until_free(&id).await;
-    assert!(started.elapsed() >= Duration::from_millis(SECOND_MS));
-}
-
-async fn a_job_that_did_not_start_keeps_nothing(
-    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
-) {
-    let resources @ [first, second] = &["unstarted/a", "unstarted/b"];
-    fixture.occupy(second).await;
-    let fields = json!({"resources": resources, "at_least_ms": HOUR_MS});
-    let (id, _) = request(driver, "hold_all", fields);
-    driver.expect(&id, "not_acquired").await;
-    fixture.wait_until_free(first).await;
 }
 
 async fn a_hung_job_is_notified_and_then_loses_its_lock(
@@ -296,16 +215,4 @@ async fn the_lease_covers_the_minimum_from_the_start(fixture @ Fixture { driver,
     )
     .await;
     assert_eq!(fixture.wait_for_grant(&id).await.ttl_ms, HOUR_MS);
-}
-
-async fn closing_keeps_the_minimum(fixture @ Fixture { driver, .. }: &Fixture, language: Language) {
-    let (id, _) = hold(driver, "hold", json!({"at_least_ms": HOUR_MS})).await;
-    driver.send("close", "close");
-    driver.expect("close", "closed").await;
-    driver.wait_for_notice_of_loss(&id).await;
-    let lost = &driver.notifications(&id, "lost")[0];
-    assert_eq!(lost["reason"], language.reason_after_closing(), "{lost}");
-    let grant = fixture.inspect(&id).await.grant;
-    let rest = grant.expect("closing keeps the minimum hold").remaining_ms;
-    assert!(rest > HOUR_MS * 9 / 10, "{rest} ms are left");
 }

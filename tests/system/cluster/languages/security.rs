@@ -14,7 +14,7 @@ use super::{
     driver::Driver,
     language::{Language, reserve_core, start_warm},
     owners::an_owner_recovers_its_lock,
-    settings::use_unusual_settings,
+    settings::{add_latin1_comment, use_unusual_settings},
     shared::{a_denied_hold_names_the_prefix, a_worker_needs_the_right_to_read},
 };
 
@@ -34,6 +34,9 @@ pub(super) async fn tls_and_access(language: Language) {
         ("FENCEPOST_CERT", "billing.pem"),
         ("FENCEPOST_KEY", "billing-key.pem"),
     ];
+    for (_, file) in &certificate[1..] {
+        add_latin1_comment(&cluster.layout.dir().join(file));
+    }
     let billing = start_warm(&mut command(&certificate)).await;
     acts_as(&billing, "billing").await;
 

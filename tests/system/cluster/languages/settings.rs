@@ -2,6 +2,12 @@
 
 use std::{fs, path::Path, process::Command, thread};
 
+/// Puts a line in Latin-1 before the blocks of a PEM file, as an export from PKCS #12 may.
+pub(super) fn add_latin1_comment(file: &Path) {
+    let blocks = fs::read(file).unwrap();
+    fs::write(file, [&b"subject=Z\xfcrich\n"[..], &blocks].concat()).unwrap();
+}
+
 /// Gives a driver the CA and the access token of [`start_secured_node`](super::security::start_secured_node): one in a
 /// large file, the other in a pipe. Its timeout of 10 s has the long names of units.
 pub(super) fn use_unusual_settings(driver: &mut Command, dir: &Path) {
@@ -9,6 +15,7 @@ pub(super) fn use_unusual_settings(driver: &mut Command, dir: &Path) {
     let (bundle, pipe) = (dir.join("bundle.pem"), dir.join("token.pipe"));
     let comments = format!("{}\n", "#".repeat(63)).repeat(20_000);
     fs::write(&bundle, comments + &read("ca.pem")).unwrap();
+    add_latin1_comment(&bundle);
     assert!(
         Command::new("mkfifo")
             .arg(&pipe)

@@ -6,6 +6,7 @@ mod crowds;
 mod ending;
 mod marks;
 mod order;
+mod plain;
 mod reads;
 mod start;
 mod watches;
@@ -47,13 +48,25 @@ pub(super) async fn shared_locks(language: Language) {
 
 pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>) {
     order::the_sides_take_turns(fixture).await;
-    on_both_sides(|side| order::a_plain_request_is_refused(fixture, side)).await;
     on_both_sides(|side| order::other_names_are_ignored(fixture, side)).await;
     on_both_sides(|side| ending::a_refusal_names_the_earliest_holder(fixture, side)).await;
     ending::a_refusal_names_another_exclusive_holder(fixture).await;
     on_both_sides(|side| ending::a_cancellation_leaves_no_grant(fixture, side)).await;
     on_both_sides(|side| ending::a_revocation_ends_the_wait(fixture, side)).await;
     on_both_sides(|side| a_holder_cannot_detach(fixture, side)).await;
+}
+
+pub(super) async fn shared_beside_plain(language: Language) {
+    let mut fixture = Fixture::with_nodes(language.with_timeout(LONG), 3).await;
+    beside_a_plain_lock(&fixture).await;
+    plain::refusals_delay_no_other_call(&mut fixture).await;
+}
+
+pub(super) async fn beside_a_plain_lock(fixture: &Fixture<impl Backend>) {
+    on_both_sides(|side| plain::a_plain_request_is_refused(fixture, side)).await;
+    on_both_sides(|side| plain::a_caller_waits_for_a_plain_holder(fixture, side)).await;
+    on_both_sides(|side| plain::a_plain_holder_is_no_busy_lock(fixture, side)).await;
+    on_both_sides(|side| plain::a_finished_job_refuses_nothing(fixture, side)).await;
 }
 
 pub(super) async fn pending_revocations(fixture: &Fixture) {

@@ -1,11 +1,10 @@
 //! Which callers work together, and which wait.
 
 use fencepost_testing::waiting::wait_until;
-use serde_json::json;
 
 use super::caller::{Caller, Side, token_of};
 use crate::languages::{
-    commands::{LONG, NO_WAIT, unique},
+    commands::{LONG, NO_WAIT},
     fixture::{Backend, Fixture},
     trials::meets_deadline,
 };
@@ -58,7 +57,7 @@ pub(super) async fn the_sides_take_turns(fixture @ Fixture { driver, .. }: &Fixt
 pub(super) async fn other_names_are_ignored(fixture: &Fixture<impl Backend>, side: Side) {
     let caller = Caller::new(fixture, side);
     let name = &caller.name;
-    for end in ["", "/exclusive/0", "/shared"] {
+    for end in ["/exclusive/0", "/shared"] {
         fixture.occupy(&format!("{name}{end}")).await;
     }
     for slot in ["", "256", "01", "+0", "-1", "0x", "0/shared/0", "\u{661}"] {
@@ -68,34 +67,4 @@ pub(super) async fn other_names_are_ignored(fixture: &Fixture<impl Backend>, sid
     caller.expect_held().await;
     fixture.driver.release_held(&caller.id).await;
     caller.wait_until_side_is_free().await;
-}
-
-/// A plain lock of the same name would not exclude the holders of the shared lock.
-pub(super) async fn a_plain_request_is_refused(
-    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
-    side: Side,
-) {
-    let caller = Caller::new(fixture, side);
-    caller.request(LONG);
-    driver.expect(&caller.id, side.held()).await;
-    for (op, wait) in [
-        ("hold", NO_WAIT),
-        ("hold", LONG),
-        ("hold_all", LONG),
-        ("elect", LONG),
-    ] {
-        let (id, name) = (unique("plain"), &caller.name);
-        let (ttl, wait) = (LONG.as_millis(), wait.as_millis());
-        let fields = match op {
-            "elect" => json!({"resource": name, "ttl_ms": ttl}),
-            _ => json!({"resource": name, "resources": [name], "ttl_ms": ttl, "wait_ms": wait}),
-        };
-        driver.send_with(op, &id, fields);
-        let error = driver.expect_failure(&id, false).await;
-        let message = error["message"].as_str().unwrap();
-        assert!(message.contains("is in use as a shared lock"), "{error}");
-    }
-    driver.release(&caller.id).await;
-    driver.hold(&caller.name, LONG).await;
-    driver.release_held(&caller.name).await;
 }
