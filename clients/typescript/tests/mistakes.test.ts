@@ -71,7 +71,7 @@ test("the compiler refuses a declaration that lacks an await, and its output fai
   cluster.occupy("busy");
   await assert.rejects(async () => {
     // @ts-expect-error -- It needs a second `await`.
-    await using lease = client.acquire("busy");
+    await using lease = client.acquire("busy"); // eslint-disable-line @typescript-eslint/await-thenable -- as above
     await lease;
   }, NAMES_SYNTAX);
   await client.close();
