@@ -148,6 +148,28 @@ public final class Driver {
     };
   }
 
+  /** Ends the work of a hold whose release says that it has failed. */
+  private static final class WorkFailedException extends Exception {
+    private static final long serialVersionUID = 1;
+  }
+
+  private interface Work {
+    void run() throws WorkFailedException, InterruptedException;
+  }
+
+  /** Runs work as a program with a handle must: it reports each failure before it closes. */
+  private static void reportingFailure(Runnable markFailed, Work work) throws InterruptedException {
+    try {
+      work.run();
+    } catch (WorkFailedException e) {
+      markFailed.run();
+    } catch (InterruptedException e) {
+      markFailed.run();
+      Thread.currentThread().interrupt(); // It tells the lease that its caller is cancelled.
+      throw e;
+    }
+  }
+
   private interface Step {
     void run(int index) throws Exception;
   }
@@ -196,9 +218,18 @@ public final class Driver {
     private void run() {
       try {
         switch (text("op")) {
-          case "hold" -> keep(client.hold(text("resource"), options()));
-          case "elect" -> keep(client.elect(text("resource"), options()));
-          case "resume" -> keep(client.resume(text("ticket"), options()));
+          case "hold", "elect", "resume", "hold_slot", "hold_all", "hold_exclusive" -> {
+            if (fields.has("at_least_ms") && !flag("handle")) {
+              holdWithBlock();
+            } else {
+              holdWithHandle();
+            }
+            finish("released", "lost", false);
+          }
+          case "hold_shared" -> {
+            keep(client.holdShared(text("resource"), options()));
+            finish("released", "lost", false);
+          }
           case "detach", "move_at_most" -> changeHold();
           case "release_ticket" ->
               finish("ticket_released", "ok", client.releaseTicket(text("ticket")));
@@ -210,11 +241,6 @@ public final class Driver {
             Optional<String> ticket = client.ticketOf(text("resource"), text("owner"));
             finish("ticket_found", "ticket", ticket.orElse(null));
           }
-          case "hold_slot" ->
-              keep(client.holdSlot(text("resource"), fields.get("slots").getAsInt(), options()));
-          case "hold_all" -> holdAll();
-          case "hold_shared" -> keep(client.holdShared(text("resource"), options()));
-          case "hold_exclusive" -> holdExclusive();
           case "hold_many" -> holdMany();
           case "cycle" -> cycle();
           case "inspect" -> inspect(client);
@@ -279,23 +305,62 @@ public final class Driver {
       }
     }
 
+    private void holdWithBlock() throws Exception {
+      try {
+        switch (text("op")) {
+          case "hold" -> client.hold(text("resource"), options(), this::work);
+          case "elect" -> client.elect(text("resource"), options(), this::work);
+          case "resume" -> client.resume(text("ticket"), options(), this::work);
+          case "hold_slot" -> client.holdSlot(text("resource"), slots(), options(), this::work);
+          case "hold_all" -> client.holdAll(resources(), options(), this::workInGroup);
+          default -> client.holdExclusive(text("resource"), options(), this::workAlone);
+        }
+      } catch (WorkFailedException e) {
+        if (e.getSuppressed().length > 0 && e.getSuppressed()[0] instanceof Exception loss) {
+          throw loss;
+        }
+      }
+    }
+
+    private void holdWithHandle() throws Exception {
+      switch (text("op")) {
+        case "hold" -> keep(client.hold(text("resource"), options()));
+        case "elect" -> keep(client.elect(text("resource"), options()));
+        case "resume" -> keep(client.resume(text("ticket"), options()));
+        case "hold_slot" -> keep(client.holdSlot(text("resource"), slots(), options()));
+        case "hold_all" -> {
+          try (LeaseGroup group = client.holdAll(resources(), options())) {
+            reportingFailure(group::markFailed, () -> workInGroup(group));
+          }
+        }
+        default -> {
+          try (ExclusiveLease lease = client.holdExclusive(text("resource"), options())) {
+            reportingFailure(lease::markFailed, () -> workAlone(lease));
+          }
+        }
+      }
+    }
+
     private void keep(Lease lease) throws InterruptedException {
       try (lease) {
-        leases.add(lease);
-        emit(
-            "held",
-            "resource",
-            lease.resource(),
-            "token",
-            Long.toString(lease.token()),
-            "holder",
-            lease.holder(),
-            "headers",
-            lease.headers());
-        lease.onLost(this::emitLoss);
-        awaitRelease(lease::markFailed);
+        reportingFailure(lease::markFailed, () -> work(lease));
       }
-      finish("released", "lost", false);
+    }
+
+    private void work(Lease lease) throws WorkFailedException, InterruptedException {
+      leases.add(lease);
+      emit(
+          "held",
+          "resource",
+          lease.resource(),
+          "token",
+          Long.toString(lease.token()),
+          "holder",
+          lease.holder(),
+          "headers",
+          lease.headers());
+      lease.onLost(this::emitLoss);
+      awaitRelease();
     }
 
     private void emitLoss(LeaseLostException loss) {
@@ -360,26 +425,19 @@ public final class Driver {
       }
     }
 
-    private void holdAll() throws NotAcquiredException, InterruptedException {
-      List<String> resources = List.of(JSON.fromJson(fields.get("resources"), String[].class));
-      try (LeaseGroup group = client.holdAll(resources, options())) {
-        heldGroup = group;
-        leases.addAll(group.leases());
-        emitHeldAll(group);
-        group.onLost(this::emitLoss);
-        awaitRelease(group::markFailed);
-      }
-      finish("released", "lost", false);
+    private void workInGroup(LeaseGroup group) throws WorkFailedException, InterruptedException {
+      heldGroup = group;
+      leases.addAll(group.leases());
+      emitHeldAll(group);
+      group.onLost(this::emitLoss);
+      awaitRelease();
     }
 
-    private void holdExclusive() throws NotAcquiredException, InterruptedException {
-      try (ExclusiveLease lease = client.holdExclusive(text("resource"), options())) {
-        heldExclusive = lease;
-        emitHeldAll(lease);
-        lease.onLost(this::emitLoss);
-        awaitRelease(lease::markFailed);
-      }
-      finish("released", "lost", false);
+    private void workAlone(ExclusiveLease lease) throws WorkFailedException, InterruptedException {
+      heldExclusive = lease;
+      emitHeldAll(lease);
+      lease.onLost(this::emitLoss);
+      awaitRelease();
     }
 
     private void emitHeldAll(FencingTokens tokens) {
@@ -402,7 +460,7 @@ public final class Driver {
               lease.onLost(this::emitLoss);
             });
         emit("held_many");
-        awaitRelease(() -> leases.forEach(Lease::markFailed));
+        released.await();
       } finally {
         Thread.interrupted(); // It would end the wait for the releases.
         inParallel(PARALLEL_CALLS, leases.size(), n -> leases.get(n).close());
@@ -435,16 +493,10 @@ public final class Driver {
           NANOSECONDS.toMillis(System.nanoTime() - start));
     }
 
-    /** Restores the interrupt status, which tells the lease that its caller is cancelled. */
-    private void awaitRelease(Runnable markFailed) throws InterruptedException {
-      try {
-        released.await();
-        if (hasFailed) {
-          markFailed.run();
-        }
-      } catch (InterruptedException e) {
-        Thread.currentThread().interrupt();
-        throw e;
+    private void awaitRelease() throws WorkFailedException, InterruptedException {
+      released.await();
+      if (hasFailed) {
+        throw new WorkFailedException();
       }
     }
 
@@ -509,6 +561,9 @@ public final class Driver {
 
     private HoldOptions options() {
       HoldOptions options = HoldOptions.defaults().withKeepAfterFailure(flag("keep_after_failure"));
+      if (flag("release_on_mark_failed")) {
+        options = options.withReleaseOnMarkFailed();
+      }
       if (fields.has("ttl_ms")) {
         options = options.withTtl(duration("ttl_ms"));
       }
@@ -525,6 +580,14 @@ public final class Driver {
         options = options.withTimeout(duration("timeout_ms"));
       }
       return fields.has("wait_ms") ? options.withWait(duration("wait_ms")) : options;
+    }
+
+    private int slots() {
+      return fields.get("slots").getAsInt();
+    }
+
+    private List<String> resources() {
+      return List.of(JSON.fromJson(fields.get("resources"), String[].class));
     }
 
     private Duration duration(String name) {

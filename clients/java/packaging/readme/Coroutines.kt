@@ -47,11 +47,40 @@ suspend fun cancelWhileHolding() = coroutineScope {
   awaitState { it.holder().isEmpty }
 }
 
-suspend fun onlyAFailureEndsTheMinimum() {
+suspend fun onlyASuccessKeepsTheMinimum() = coroutineScope {
   val job = options.withAtLeast(Duration.ofHours(1))
-  runCatching { client.withLock("failed", job) { error("the job fails") } }
-  runCatching { client.withLock("cancelled", job) { throw CancellationException() } }
-  check(client.inspect("failed").holder().isEmpty && client.inspect("cancelled").holder().isPresent)
+  val failure = runCatching { client.withLock("r", job) { error("the job fails") } }
+  check(failure.exceptionOrNull()?.message == "the job fails" && client.inspect("r").holder().isEmpty)
+
+  val timeout = runCatching { client.withLock("r", job) { withTimeout(1) { awaitCancellation() } } }
+  check(timeout.exceptionOrNull() is TimeoutCancellationException)
+  awaitState { it.holder().isEmpty }
+
+  val held = CompletableDeferred<Unit>()
+  var stoppedUnderLock = false
+  val cancelled = launch {
+    client.withLock("r", job) { lease ->
+      try {
+        held.complete(Unit)
+        awaitCancellation()
+      } finally {
+        withContext(NonCancellable) { delay(100) }
+        stoppedUnderLock = !lease.remaining().isZero
+      }
+    }
+  }
+  held.await()
+  cancelled.cancelAndJoin()
+  check(stoppedUnderLock)
+  awaitState { it.holder().isEmpty }
+
+  client.withLock("done", job) {}
+  check(client.inspect("done").holder().isPresent)
+}
+
+fun blocksThatDoNotSuspend() {
+  client.hold<Exception>("r", options) { lease -> lease.check() }
+  check(client.holdAllCall<_, Exception>(listOf("a", "b"), options) { it.leases().size } == 2)
 }
 
 // Dispatchers.IO has 64 threads.
@@ -68,7 +97,8 @@ fun main() = runBlocking {
   cancelWhileWaiting()
   cancelAroundTheGrant()
   cancelWhileHolding()
-  onlyAFailureEndsTheMinimum()
+  onlyASuccessKeepsTheMinimum()
+  blocksThatDoNotSuspend()
   manyWaitersDoNotBlockTheHolder()
   println("no cancelled coroutine has kept its lock")
 }

@@ -138,6 +138,21 @@ class ReadmeTest {
   }
 
   @Test
+  void jobWithAMinimumRunsOnce() throws Exception {
+    runScheduledJob(fencepost);
+    runScheduledJob(fencepost);
+    assertEquals(110, database.balance());
+  }
+
+  private void runScheduledJob(FencepostClient client) throws InterruptedException {
+    // README: scheduled-job
+  }
+
+  private void writeReport(Lease lease) {
+    context.getBean(Bank.class).deposit(lease, 10);
+  }
+
+  @Test
   void ticketSurvivesAnErrorOfTheWorkAndItsDuplicateChangesNothing() throws Exception {
     Task task = send(fencepost);
     String first = task.ticket;

@@ -23,6 +23,7 @@ import fencepost.guard.JdbcGuard;
 import fencepost.guard.MarksTable;
 import fencepost.guard.Sequencer;
 import fencepost.guard.StaleTokenException;
+import java.io.IOException;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
@@ -175,14 +176,30 @@ class FeaturesTest {
   @Test
   void minimumHold() throws Exception {
     var options = HoldOptions.defaults().withAtLeast(Duration.ofMinutes(5));
+    assertThrows(
+        IOException.class,
+        () ->
+            client.hold(
+                "jobs/report",
+                options,
+                lease -> {
+                  throw new IOException("the disk is full"); // A failure releases the lock.
+                }));
+    client.hold("jobs/report", options, lease -> lease.check()); // The retry succeeds.
+
+    // A second scheduler starts after the job has ended.
+    assertThrows(
+        NotAcquiredException.class, () -> client.hold("jobs/report", options, lease -> {}));
+  }
+
+  @Test
+  void minimumHoldWithoutABlock() throws Exception {
+    var options =
+        HoldOptions.defaults().withAtLeast(Duration.ofMinutes(5)).withReleaseOnMarkFailed();
     try (Lease lease = client.hold("jobs/report", options)) {
       lease.markFailed(); // Call this in the job's catch block, so that a retry gets the lock.
     }
-    try (Lease lease = client.hold("jobs/report", options)) {
-      lease.check(); // The retry succeeds.
-    }
-    // A second scheduler starts after the job has ended.
-    assertThrows(NotAcquiredException.class, () -> client.hold("jobs/report", options));
+    assertEquals(Optional.empty(), client.inspect("jobs/report").token());
   }
 
   @Test

@@ -16,6 +16,9 @@ final class Failover {
   /** A node that answers Status this soon is not short of CPU time. */
   private static final long PROMPT_ANSWER_MS = 500;
 
+  /** With less time, the retry of a refused call may time out at a healthy node. */
+  private static final long RETRY_TIME_MIN_MS = 100;
+
   /** Sends one call to another node, for as long as the others use {@code from}. */
   record Detour(Node from, Node to, boolean isAfterRecall) {}
 
@@ -54,6 +57,9 @@ final class Failover {
     if (call.wasHeldBack) {
       // The failure is that of another call, which has reacted to it.
       return call.retry.test(failure) ? 0 : -1;
+    }
+    if (call.rpc == Rpc.ACQUIRE && failure.isLimitRefusal()) {
+      return call.retry.test(failure) ? afterLimit(call, failure) : -1;
     }
     Attempt<?, ?> attempt = call.lastAttempt;
     boolean isRecall = attempt != null && failure.isRecall();
@@ -109,6 +115,17 @@ final class Failover {
         window.open();
       }
     });
+  }
+
+  /**
+   * Stays at the node. The leader has refused this one request, for example a shared hold beside a
+   * plain lock, so the other calls have no reason to move.
+   */
+  private static long afterLimit(Call<?, ?> call, CallFailedException refusal) {
+    long pauseMs = call.backoff.pauseAfter(refusal, 1);
+    long leftMs = call.deadline.remainingMs();
+    // A timeout at the deadline would hide the refusal from the caller.
+    return leftMs - pauseMs < RETRY_TIME_MIN_MS ? leftMs : pauseMs;
   }
 
   private long afterRecall(Call<?, ?> call, Node node, CallFailedException recall) {

@@ -1,5 +1,6 @@
 package fencepost.client;
 
+import static fencepost.client.BlockRunner.withoutResult;
 import static fencepost.guard.InvalidArgumentException.required;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
@@ -30,6 +31,9 @@ import java.util.stream.StreamSupport;
  *   writeReport(lease.token());
  * }
  * }</pre>
+ *
+ * <p>For a scheduled job, {@linkplain #hold(String, HoldOptions, LockedBlock) pass the work as a
+ * block}, so that the client sees whether it fails.
  *
  * <p>To cancel a call, interrupt its thread. Every call can throw {@link InvalidArgumentException},
  * {@link CallFailedException} and {@link ClientClosedException}.
@@ -97,11 +101,40 @@ public final class FencepostClient implements AutoCloseable {
    * @throws NotAcquiredException if another holder has the lock until the wait ends
    * @throws CallFailedException also if the wait ends during an outage, or a shared lock of this
    *     name is in use
+   * @throws InvalidArgumentException if the options have {@linkplain HoldOptions#withAtLeast a
+   *     minimum}, but do not say how a failure is treated
    * @throws InterruptedException on an interrupt; the client withdraws the request
    */
   public Lease hold(String resource, HoldOptions options)
       throws NotAcquiredException, InterruptedException {
     return holdOne(resource, options, null);
+  }
+
+  /**
+   * Acquires a lock, runs the block on this thread, and closes the lease. A {@linkplain
+   * HoldOptions#withAtLeast minimum hold} stays if this method returns. If it throws, the lock is
+   * released, so that a retry can run.
+   *
+   * <p>What the block throws reaches the caller unchanged, except for the refusal of another hold.
+   * It takes precedence over a loss of the lease, which is added as a suppressed exception.
+   *
+   * @throws NotAcquiredException if another holder has the lock; the block has not run
+   * @throws NestedHoldException if the block throws the refusal of another hold
+   * @throws LeaseLostException if the block returns, but the lease was lost, revoked or taken over
+   * @throws InterruptedException also if the block returns while its thread is interrupted, because
+   *     it may have stopped early
+   */
+  public <E extends Exception> void hold(
+      String resource, HoldOptions options, LockedBlock<Lease, E> block)
+      throws E, NotAcquiredException, InterruptedException {
+    holdCall(resource, options, withoutResult(block));
+  }
+
+  /** Like {@link #hold(String, HoldOptions, LockedBlock)}, and returns the block's result. */
+  public <T, E extends Exception> T holdCall(
+      String resource, HoldOptions options, LockedCall<Lease, T, E> block)
+      throws E, NotAcquiredException, InterruptedException {
+    return BlockRunner.LEASE.call(options, own -> hold(resource, own), block);
   }
 
   private Lease holdOne(String resource, HoldOptions options, Candidate candidate)
@@ -155,6 +188,20 @@ public final class FencepostClient implements AutoCloseable {
         options,
         parsed::holder,
         hold -> begin(hold, new Acquisition(hold, resource, options).resume(parsed), options));
+  }
+
+  /** Like {@link #hold(String, HoldOptions, LockedBlock)}, for the lock of a ticket. */
+  public <E extends Exception> void resume(
+      String ticket, HoldOptions options, LockedBlock<Lease, E> block)
+      throws E, TicketRefusedException, InterruptedException {
+    resumeCall(ticket, options, withoutResult(block));
+  }
+
+  /** Like {@link #resume(String, HoldOptions, LockedBlock)}, and returns the block's result. */
+  public <T, E extends Exception> T resumeCall(
+      String ticket, HoldOptions options, LockedCall<Lease, T, E> block)
+      throws E, TicketRefusedException, InterruptedException {
+    return BlockRunner.LEASE.call(options, own -> resume(ticket, own), block);
   }
 
   /**
@@ -238,6 +285,22 @@ public final class FencepostClient implements AutoCloseable {
         hold -> new SlotSearch(hold, slotCallers, resource, slots, options).run());
   }
 
+  /** Like {@link #hold(String, HoldOptions, LockedBlock)}, for a slot of a semaphore. */
+  public <E extends Exception> void holdSlot(
+      String resource, int slots, HoldOptions options, LockedBlock<Lease, E> block)
+      throws E, NotAcquiredException, InterruptedException {
+    holdSlotCall(resource, slots, options, withoutResult(block));
+  }
+
+  /**
+   * Like {@link #holdSlot(String, int, HoldOptions, LockedBlock)}, and returns the block's result.
+   */
+  public <T, E extends Exception> T holdSlotCall(
+      String resource, int slots, HoldOptions options, LockedCall<Lease, T, E> block)
+      throws E, NotAcquiredException, InterruptedException {
+    return BlockRunner.LEASE.call(options, own -> holdSlot(resource, slots, own), block);
+  }
+
   /** Acquires the locks of several resources if all are free. */
   public LeaseGroup holdAll(Collection<String> resources)
       throws NotAcquiredException, InterruptedException {
@@ -269,6 +332,22 @@ public final class FencepostClient implements AutoCloseable {
         hold -> new GroupAcquisition(hold, sorted, options).run());
   }
 
+  /** Like {@link #hold(String, HoldOptions, LockedBlock)}, for several resources. */
+  public <E extends Exception> void holdAll(
+      Collection<String> resources, HoldOptions options, LockedBlock<LeaseGroup, E> block)
+      throws E, NotAcquiredException, InterruptedException {
+    holdAllCall(resources, options, withoutResult(block));
+  }
+
+  /**
+   * Like {@link #holdAll(Collection, HoldOptions, LockedBlock)}, and returns the block's result.
+   */
+  public <T, E extends Exception> T holdAllCall(
+      Collection<String> resources, HoldOptions options, LockedCall<LeaseGroup, T, E> block)
+      throws E, NotAcquiredException, InterruptedException {
+    return BlockRunner.GROUP.call(options, own -> holdAll(resources, own), block);
+  }
+
   /** Acquires the shared side of a shared lock, without a wait. */
   public Lease holdShared(String name) throws NotAcquiredException, InterruptedException {
     return holdShared(name, HoldOptions.defaults());
@@ -284,7 +363,8 @@ public final class FencepostClient implements AutoCloseable {
    * Acquires the shared side of a shared lock. Up to 256 such holders work together, but never
    * beside an {@linkplain #holdExclusive(String, HoldOptions) exclusive one}. The name has at most
    * 149 characters. While the lock is in use, the cluster refuses a plain {@link #hold} of its
-   * name.
+   * name. While such a plain lock is held, both sides retry for their wait and timeout, and then
+   * throw a temporary {@link CallFailedException}.
    *
    * <p>The lease is that of a slot, such as {@code catalog/shared/7}, and cannot be detached. Only
    * a fenced transaction refuses the stale holders of both sides.
@@ -333,6 +413,22 @@ public final class FencepostClient implements AutoCloseable {
   public ExclusiveLease holdExclusive(String name, HoldOptions options)
       throws NotAcquiredException, InterruptedException {
     return new ExclusiveLease(name, holdSide(name, Side.EXCLUSIVE, options));
+  }
+
+  /** Like {@link #hold(String, HoldOptions, LockedBlock)}, for the exclusive side. */
+  public <E extends Exception> void holdExclusive(
+      String name, HoldOptions options, LockedBlock<ExclusiveLease, E> block)
+      throws E, NotAcquiredException, InterruptedException {
+    holdExclusiveCall(name, options, withoutResult(block));
+  }
+
+  /**
+   * Like {@link #holdExclusive(String, HoldOptions, LockedBlock)}, and returns the block's result.
+   */
+  public <T, E extends Exception> T holdExclusiveCall(
+      String name, HoldOptions options, LockedCall<ExclusiveLease, T, E> block)
+      throws E, NotAcquiredException, InterruptedException {
+    return BlockRunner.EXCLUSIVE.call(options, own -> holdExclusive(name, own), block);
   }
 
   private Lease holdSide(String name, Side side, HoldOptions options)
@@ -426,6 +522,20 @@ public final class FencepostClient implements AutoCloseable {
     } finally {
       calls.candidates.remove(candidate);
     }
+  }
+
+  /** Like {@link #hold(String, HoldOptions, LockedBlock)}, for one term as the leader. */
+  public <E extends Exception> void elect(
+      String resource, HoldOptions options, LockedBlock<Lease, E> block)
+      throws E, InterruptedException {
+    electCall(resource, options, withoutResult(block));
+  }
+
+  /** Like {@link #elect(String, HoldOptions, LockedBlock)}, and returns the block's result. */
+  public <T, E extends Exception> T electCall(
+      String resource, HoldOptions options, LockedCall<Lease, T, E> block)
+      throws E, InterruptedException {
+    return BlockRunner.LEASE.call(options, own -> elect(resource, own), block);
   }
 
   /** Returns who holds a resource, and how many wait for it. */

@@ -2,14 +2,18 @@ package fencepost.client;
 
 import com.fasterxml.jackson.annotation.JsonProperty;
 
-/** A lease was lost, a call failed, or the client is closed. */
+/** A lease was lost, a call or a nested hold failed, or the client is closed. */
 public abstract class FencepostException extends RuntimeException {
   private static final long serialVersionUID = 1;
 
   @JsonProperty private boolean canHaveHadEffect;
 
   FencepostException(String message, boolean canHaveHadEffect) {
-    super(message, null);
+    this(message, null, canHaveHadEffect);
+  }
+
+  FencepostException(String message, Throwable cause, boolean canHaveHadEffect) {
+    super(message, cause);
     this.canHaveHadEffect = canHaveHadEffect;
   }
 

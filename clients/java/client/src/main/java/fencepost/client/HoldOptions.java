@@ -24,6 +24,7 @@ public final class HoldOptions {
   final String owner;
 
   final boolean keepsAfterFailure;
+  private final boolean releasesOnMarkFailed;
 
   private HoldOptions(
       long ttlMs,
@@ -32,7 +33,8 @@ public final class HoldOptions {
       long atMostMs,
       long timeoutMs,
       String owner,
-      boolean keepsAfterFailure) {
+      boolean keepsAfterFailure,
+      boolean releasesOnMarkFailed) {
     this.ttlMs = ttlMs;
     this.waitMs = waitMs;
     this.atLeastMs = atLeastMs;
@@ -40,11 +42,12 @@ public final class HoldOptions {
     this.timeoutMs = timeoutMs;
     this.owner = owner;
     this.keepsAfterFailure = keepsAfterFailure;
+    this.releasesOnMarkFailed = releasesOnMarkFailed;
   }
 
   /** Returns the defaults: a TTL of 30 s, no wait, and renewals until the lease is closed. */
   public static HoldOptions defaults() {
-    return new HoldOptions(0, 0, 0, Limits.FOREVER_MS, 0, null, false);
+    return new HoldOptions(0, 0, 0, Limits.FOREVER_MS, 0, null, false, false);
   }
 
   /**
@@ -53,7 +56,8 @@ public final class HoldOptions {
    */
   public HoldOptions withTtl(Duration ttl) {
     long ms = Limits.check("ttl", ttl, Limits.TTL_MIN_MS, Limits.DAY_MS);
-    return new HoldOptions(ms, waitMs, atLeastMs, atMostMs, timeoutMs, owner, keepsAfterFailure);
+    return new HoldOptions(
+        ms, waitMs, atLeastMs, atMostMs, timeoutMs, owner, keepsAfterFailure, releasesOnMarkFailed);
   }
 
   /** Sets how long to wait in the queue if another holder has the lock: up to 24 h. */
@@ -65,30 +69,45 @@ public final class HoldOptions {
         atMostMs,
         timeoutMs,
         owner,
-        keepsAfterFailure);
+        keepsAfterFailure,
+        releasesOnMarkFailed);
   }
 
   /**
-   * Keeps the resource locked for this long (100 ms to 24 h) after the hold returns, even if the
-   * lease or the client is closed earlier. It raises the TTL to this time, to outlast a crash.
+   * Keeps the resource locked for this long (100 ms to 24 h) after it is acquired, even if the work
+   * succeeds earlier. It raises the TTL to this time, to outlast a crash.
    *
-   * <p>If your work fails, call {@link Lease#markFailed} before you close the lease. That releases
-   * the lock, so that a retry can run.
+   * <p>Work that fails or loses its lease releases the lock, so that a retry can run. The client
+   * must see that failure, so {@linkplain FencepostClient#hold(String, HoldOptions, LockedBlock)
+   * pass the work as a block}. A method that returns a lease refuses a minimum without {@link
+   * #withReleaseOnMarkFailed} or {@link #withKeepAfterFailure}.
    *
    * <p>Without a wait, the hold sends no request later than this time after it began, or its
    * timeout if that is longer. It fails instead, because another process may have run the job.
    */
   public HoldOptions withAtLeast(Duration atLeast) {
     long ms = Limits.check("atLeast", atLeast, Limits.TTL_MIN_MS, Limits.DAY_MS);
-    return new HoldOptions(ttlMs, waitMs, ms, atMostMs, timeoutMs, owner, keepsAfterFailure);
+    return new HoldOptions(
+        ttlMs, waitMs, ms, atMostMs, timeoutMs, owner, keepsAfterFailure, releasesOnMarkFailed);
   }
 
   /**
-   * Keeps the {@linkplain #withAtLeast minimum} also after {@link Lease#markFailed} or the maximum,
-   * for jobs that must never repeat. It needs a minimum.
+   * Keeps the {@linkplain #withAtLeast minimum} also after a failure or a lost lease, for jobs that
+   * must never repeat. It needs a minimum.
    */
   public HoldOptions withKeepAfterFailure(boolean keep) {
-    return new HoldOptions(ttlMs, waitMs, atLeastMs, atMostMs, timeoutMs, owner, keep);
+    return new HoldOptions(
+        ttlMs, waitMs, atLeastMs, atMostMs, timeoutMs, owner, keep, releasesOnMarkFailed);
+  }
+
+  /**
+   * Promises that you call {@link Lease#markFailed} before you close the lease of work that has
+   * failed or was interrupted. It lets a method that returns a lease take a {@linkplain
+   * #withAtLeast minimum}. It needs a minimum, and excludes {@link #withKeepAfterFailure}.
+   */
+  public HoldOptions withReleaseOnMarkFailed() {
+    return new HoldOptions(
+        ttlMs, waitMs, atLeastMs, atMostMs, timeoutMs, owner, keepsAfterFailure, true);
   }
 
   /**
@@ -99,7 +118,8 @@ public final class HoldOptions {
    */
   public HoldOptions withAtMost(Duration atMost) {
     long ms = Limits.check("atMost", atMost, 1, Limits.FOREVER_MS);
-    return new HoldOptions(ttlMs, waitMs, atLeastMs, ms, timeoutMs, owner, keepsAfterFailure);
+    return new HoldOptions(
+        ttlMs, waitMs, atLeastMs, ms, timeoutMs, owner, keepsAfterFailure, releasesOnMarkFailed);
   }
 
   /**
@@ -109,7 +129,8 @@ public final class HoldOptions {
    */
   public HoldOptions withTimeout(Duration timeout) {
     long ms = Limits.check("timeout", timeout, 1, Limits.DAY_MS);
-    return new HoldOptions(ttlMs, waitMs, atLeastMs, atMostMs, ms, owner, keepsAfterFailure);
+    return new HoldOptions(
+        ttlMs, waitMs, atLeastMs, atMostMs, ms, owner, keepsAfterFailure, releasesOnMarkFailed);
   }
 
   /**
@@ -119,7 +140,24 @@ public final class HoldOptions {
    */
   public HoldOptions withOwner(String owner) {
     Identities.checkOwner(owner);
-    return new HoldOptions(ttlMs, waitMs, atLeastMs, atMostMs, timeoutMs, owner, keepsAfterFailure);
+    return new HoldOptions(
+        ttlMs,
+        waitMs,
+        atLeastMs,
+        atMostMs,
+        timeoutMs,
+        owner,
+        keepsAfterFailure,
+        releasesOnMarkFailed);
+  }
+
+  /** Returns the options for a {@link BlockRunner}, which marks each failure itself. */
+  HoldOptions forBlock() {
+    return lacksFailureRule() ? withReleaseOnMarkFailed() : this;
+  }
+
+  private boolean lacksFailureRule() {
+    return atLeastMs > 0 && !keepsAfterFailure && !releasesOnMarkFailed;
   }
 
   long timeoutOr(long defaultMs) {
@@ -146,6 +184,22 @@ public final class HoldOptions {
     if (keepsAfterFailure && atLeastMs == 0) {
       throw new InvalidArgumentException(
           "keepAfterFailure", "needs a minimum hold: also set atLeast");
+    }
+    if (releasesOnMarkFailed && atLeastMs == 0) {
+      throw new InvalidArgumentException(
+          "releaseOnMarkFailed", "needs a minimum hold: also set atLeast");
+    }
+    if (releasesOnMarkFailed && keepsAfterFailure) {
+      throw new InvalidArgumentException(
+          "releaseOnMarkFailed", "contradicts keepAfterFailure: set only one of them");
+    }
+    if (lacksFailureRule()) {
+      throw new InvalidArgumentException(
+          "atLeast",
+          "would skip the retry of a failed job, because a lease cannot see how its work ends: pass"
+              + " the work as the last argument, as in hold(resource, options, lease -> ...); or"
+              + " add withReleaseOnMarkFailed() and call markFailed() after a failure; or add"
+              + " withKeepAfterFailure(true) if the job must never repeat");
     }
   }
 }

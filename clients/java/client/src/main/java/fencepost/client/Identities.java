@@ -5,6 +5,7 @@ import fencepost.guard.InvalidArgumentException;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.security.NoSuchAlgorithmException;
 import java.security.SecureRandom;
 import java.util.HexFormat;
 import java.util.regex.Matcher;
@@ -20,7 +21,7 @@ final class Identities {
   /** The caller's name if a node has added it, the start, and the random end of all libraries. */
   private static final Pattern HOLDER = Pattern.compile("(?:[^/]*/)?([^/]+):[0-9a-f]{10}");
 
-  private static final SecureRandom RANDOM = new SecureRandom();
+  private static final SecureRandom RANDOM = systemRandom();
 
   private Identities() {}
 
@@ -84,9 +85,20 @@ final class Identities {
         : text.substring(0, text.offsetByCodePoints(0, chars));
   }
 
+  /** Prefers /dev/urandom. The default takes seeds from /dev/random, which can block. */
+  private static SecureRandom systemRandom() {
+    try {
+      return SecureRandom.getInstance("NativePRNGNonBlocking");
+    } catch (NoSuchAlgorithmException e) {
+      return new SecureRandom(); // as on Windows
+    }
+  }
+
+  /**
+   * Asks the operating system each time. {@code nextBytes} uses a buffer or a state in this
+   * process, so the copies of a snapshot could get the same bytes.
+   */
   private static byte[] random(int length) {
-    var bytes = new byte[length];
-    RANDOM.nextBytes(bytes);
-    return bytes;
+    return RANDOM.generateSeed(length);
   }
 }

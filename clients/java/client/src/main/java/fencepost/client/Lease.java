@@ -102,6 +102,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
   private transient CleanupJob job;
   private transient Loss loss;
   private transient boolean closed;
+  private transient boolean hasMinimum;
   private transient boolean keepsAfterFailure;
   private transient boolean hasFailed;
 
@@ -279,10 +280,17 @@ public final class Lease implements AutoCloseable, FencingTokens {
    * Moves the end of {@link HoldOptions#withAtLeast} to this long from now: 0 to 24 h. It makes no
    * call and keeps the TTL, so after a crash, the lock ends within one TTL. It does nothing once
    * the lease or the client is closed, or the lock was given up at its maximum.
+   *
+   * @throws InvalidArgumentException if the hold has no minimum, because its options then do not
+   *     say how a failure is treated
    */
   public void moveAtLeast(Duration atLeast) {
     Deadline end = Deadline.after(Limits.check("atLeast", atLeast, 0, Limits.DAY_MS));
     synchronized (state) {
+      if (!hasMinimum && !atLeast.isZero()) {
+        throw new InvalidArgumentException(
+            "atLeast", "can be moved only if the hold has a minimum: set one with withAtLeast");
+      }
       if (!closed) {
         keepUntil = end;
       }
@@ -292,17 +300,17 @@ public final class Lease implements AutoCloseable, FencingTokens {
   /**
    * Reports that the work has failed, so that {@link #close} releases the lock even within its
    * {@linkplain HoldOptions#withAtLeast minimum}, and a retry can run. It makes no call. It does
-   * nothing once the lease is lost, or with {@link HoldOptions#withKeepAfterFailure}.
+   * nothing once the lease is closed, or with {@link HoldOptions#withKeepAfterFailure}.
    */
   public void markFailed() {
     synchronized (state) {
-      hasFailed |= isHeld();
+      hasFailed = true;
     }
   }
 
-  /** Ends the minimum after a failure. Work that has reached its maximum has failed too. */
+  /** A loss counts as a failure, because the caller gets an exception and may retry. */
   private void endMinimumIfFailed() {
-    if ((hasFailed || loss == Loss.MAXIMUM_HOLD) && !keepsAfterFailure) {
+    if ((hasFailed || loss != null) && !keepsAfterFailure) {
       keepUntil = NO_MINIMUM;
     }
   }
@@ -405,7 +413,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
 
   /**
    * Releases the lock, or leaves it to the end of its minimum hold unless the work has {@linkplain
-   * #markFailed failed}. Further calls do nothing.
+   * #markFailed failed} or the lease is lost. Further calls do nothing.
    *
    * <p>It waits for up to the hold's timeout, but only 250 ms on an interrupted thread or in a
    * cancelled gRPC context. If no node has answered by then, the client retries in the background.
@@ -442,7 +450,42 @@ public final class Lease implements AutoCloseable, FencingTokens {
       open |= leases.get(i).markClosed(0) ? 1L << i : 0;
     }
     if (open != 0) {
-      finishClosing(BitSet.valueOf(new long[] {open}).stream().mapToObj(leases::get).toList());
+      finishGroup(BitSet.valueOf(new long[] {open}).stream().mapToObj(leases::get).toList());
+    }
+  }
+
+  /** The loss of one lease fails the work, so it ends the minimum of all. */
+  private static void finishGroup(List<Lease> leases) {
+    if (leases.stream().anyMatch(Lease::wasLost)) {
+      leases.forEach(Lease::dropMinimum);
+    }
+    try {
+      finishClosing(leases);
+    } catch (LeaseLostException loss) {
+      // If only the last renewals have revealed the loss, they have kept the other locks.
+      List<Lease> kept = leases.stream().filter(Lease::dropMinimum).toList();
+      if (!kept.isEmpty()) {
+        awaitCleanup(kept);
+      }
+      throw loss;
+    }
+  }
+
+  private boolean wasLost() {
+    synchronized (state) {
+      return loss != null;
+    }
+  }
+
+  /** Makes the next {@link #giveUp} release a closed lease. Returns false if nothing changes. */
+  private boolean dropMinimum() {
+    synchronized (state) {
+      if (keepsAfterFailure || keepUntil.hasPassed()) {
+        return false;
+      }
+      keepUntil = NO_MINIMUM;
+      job = null;
+      return true;
     }
   }
 
@@ -475,10 +518,14 @@ public final class Lease implements AutoCloseable, FencingTokens {
   }
 
   private static void finishClosing(List<Lease> leases) {
+    awaitCleanup(leases);
+    leases.forEach(Lease::checkEnd);
+  }
+
+  private static void awaitCleanup(List<Lease> leases) {
     Lease first = leases.get(0);
     List<CleanupJob> jobs = leases.stream().filter(Lease::needsRelease).map(Lease::giveUp).toList();
     first.cleanup.await(jobs, first.queueCleanup, first.timeoutMs, first.timeoutMs);
-    leases.forEach(Lease::checkEnd);
   }
 
   private boolean needsRelease() {
@@ -508,6 +555,7 @@ public final class Lease implements AutoCloseable, FencingTokens {
       keepUntil = minimum;
       limit = maximum;
       hasLoweredTtl = options.lowersTtl();
+      hasMinimum = options.atLeastMs > 0;
       keepsAfterFailure = options.keepsAfterFailure;
     }
   }

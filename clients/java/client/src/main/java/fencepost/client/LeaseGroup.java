@@ -60,10 +60,11 @@ public final class LeaseGroup implements AutoCloseable, FencingTokens {
     leases.forEach(lease -> lease.moveAtMost(atMost));
   }
 
-  /** Like {@link Lease#markFailed}, for all leases. It does nothing once any is lost. */
+  /** Like {@link Lease#markFailed}, for all leases. */
   public void markFailed() {
-    if (leases.stream().allMatch(Lease::isHeld)) {
-      leases.forEach(Lease::markFailed);
+    // This loop needs no memory, because a full heap may be the failure.
+    for (int i = 0; i < leases.size(); i++) {
+      leases.get(i).markFailed();
     }
   }
 

@@ -62,6 +62,8 @@ final class MemoryNode {
 
   private static final int DEFAULT_PAGE_SIZE = 100;
 
+  private static final String RETRY_AFTER_MS = "500";
+
   private static final Status OUTAGE =
       Status.UNAVAILABLE.withDescription("the cluster in memory is set to unavailable");
 
@@ -73,6 +75,9 @@ final class MemoryNode {
     private AcquireRequest request;
     private Grant grant;
     private Deadline expiry;
+
+    /** Whether only a minimum hold keeps the grant. */
+    private boolean isFinished;
   }
 
   private final ResponseHeader header;
@@ -184,6 +189,9 @@ final class MemoryNode {
     } else if (isSharedLockInUse(request.getResource()) && !isQueued(lock, request)) {
       reply.accept(plainRefusal(request.getResource()));
       return;
+    } else if (isPlainLockInUse(request.getResource()) && !isQueued(lock, request)) {
+      reply.accept(sharedRefusal(SharedLockNames.nameOf(request.getResource()).orElseThrow()));
+      return;
     } else if (lock == null) {
       response.setGranted(grant(new Lock(), request));
     } else if (request.getWaitMs() == 0) {
@@ -205,6 +213,15 @@ final class MemoryNode {
             .anyMatch(part -> find(part) != null);
   }
 
+  /** Returns whether this is a part of a shared lock whose name is in use as a plain lock. */
+  private boolean isPlainLockInUse(String resource) {
+    return SharedLockNames.nameOf(resource)
+        .filter(name -> SharedLockNames.nameOf(name).isEmpty())
+        .map(this::find)
+        .filter(plain -> !plain.isFinished || !plain.queue.isEmpty())
+        .isPresent();
+  }
+
   private static boolean isQueued(Lock lock, AcquireRequest request) {
     return lock != null
         && lock.queue.stream()
@@ -217,12 +234,28 @@ final class MemoryNode {
                 + " exclusive or the shared side, as in `fencepost hold %1$s --exclusive`, or use"
                 + " another name")
             .formatted(name);
-    var info = ErrorInfo.newBuilder().setReason("REFUSED").putMetadata("effect", "none");
+    return refusal(
+        Status.Code.FAILED_PRECONDITION, message, ErrorInfo.newBuilder().setReason("REFUSED"));
+  }
+
+  private static StatusRuntimeException sharedRefusal(String name) {
+    String message =
+        ("`%1$s` is in use as a plain lock, which does not exclude the holders of a shared lock:"
+             + " let its holder take the exclusive side, as in `fencepost hold %1$s --exclusive`,"
+             + " or rename one of the locks")
+            .formatted(name);
+    var info =
+        ErrorInfo.newBuilder().setReason("LIMIT").putMetadata("retry_after_ms", RETRY_AFTER_MS);
+    return refusal(Status.Code.RESOURCE_EXHAUSTED, message, info);
+  }
+
+  private static StatusRuntimeException refusal(
+      Status.Code code, String message, ErrorInfo.Builder info) {
     return StatusProto.toStatusRuntimeException(
         com.google.rpc.Status.newBuilder()
-            .setCode(Status.Code.FAILED_PRECONDITION.value())
+            .setCode(code.value())
             .setMessage(message)
-            .addDetails(Any.pack(info.build()))
+            .addDetails(Any.pack(info.putMetadata("effect", "none").build()))
             .build());
   }
 
@@ -262,6 +295,7 @@ final class MemoryNode {
         long ttlMs = item.getTtlMs() == 0 ? lock.grant.getTtlMs() : item.getTtlMs();
         lock.grant = lock.grant.toBuilder().setTtlMs(ttlMs).build();
         lock.expiry = Deadline.after(ttlMs);
+        lock.isFinished |= item.getFinished();
         response.addOutcomesBuilder().getRenewedBuilder().setLeaseMs(ttlMs);
       }
     }
@@ -392,6 +426,7 @@ final class MemoryNode {
     Grant previous = lock.grant;
     lastToken = tokens.getAsLong();
     lock.request = request;
+    lock.isFinished = false;
     lock.grant =
         Grant.newBuilder()
             .setResource(request.getResource())

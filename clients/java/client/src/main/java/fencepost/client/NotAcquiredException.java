@@ -6,8 +6,9 @@ import java.util.function.Predicate;
 /**
  * Another holder had the lock until the wait ended.
  *
- * <p>If holds are nested, one catch block can receive this from either. {@link #resource} says
- * which hold has failed; the work of the outer one may have begun.
+ * <p>If try-with-resources statements are nested, one catch block can receive this from either.
+ * {@link #resource} says which hold has failed; the work of the outer one may have begun. A hold
+ * that runs a {@link LockedBlock} throws {@link NestedHoldException} for an inner one.
  */
 public final class NotAcquiredException extends Exception {
   private static final long serialVersionUID = 1;

@@ -75,7 +75,8 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
     Duration atMost =
         rest(now, configuration.getLockAtMostUntil(), configuration.getLockAtMostFor());
     var options = HoldOptions.defaults().withTtl(ttl).withAtMost(longer(AT_MOST_MIN, atMost));
-    if (!configuration.getLockAtLeastFor().isZero()) {
+    boolean hasMinimum = !configuration.getLockAtLeastFor().isZero();
+    if (hasMinimum) {
       // Only a minimum makes the hold a scheduled job, so it gets one however little is left.
       // In ShedLock, lockAtLeastFor also applies after a failure.
       options =
@@ -90,7 +91,11 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
         lease.moveAtLeast(atLeast);
       }
       var task =
-          new Task(lease, ThreadLocks.add(configuration.getName(), lease), new AtomicBoolean());
+          new Task(
+              lease,
+              hasMinimum,
+              ThreadLocks.add(configuration.getName(), lease),
+              new AtomicBoolean());
       lease.onLost(task::warn);
       return Optional.of(new HeldLock(configuration, task));
     } catch (NotAcquiredException e) {
@@ -133,7 +138,8 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
   }
 
   /** What all extensions of a lock share. */
-  private record Task(Lease lease, ThreadLocks.Entry entry, AtomicBoolean warned) {
+  private record Task(
+      Lease lease, boolean hasMinimum, ThreadLocks.Entry entry, AtomicBoolean warned) {
     void warn(LeaseLostException loss) {
       // A closing client keeps the lock for a while, and warns if the task outlasts that.
       if (loss.reason() != LeaseLostException.Reason.CLOSED && !warned.getAndSet(true)) {
@@ -142,10 +148,17 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
       }
     }
 
+    /** If only an extension has a minimum, {@link #end} still applies it. */
+    void moveAtLeast(Duration rest) {
+      if (hasMinimum) {
+        lease.moveAtLeast(rest);
+      }
+    }
+
     void end(LockConfiguration configuration) {
       // ShedLock's clock decides how much of the minimum is left.
       Duration rest = restAtLeast(configuration, ClockProvider.now());
-      lease.moveAtLeast(rest);
+      moveAtLeast(rest);
       try {
         lease.closeAfter(rest);
       } catch (LeaseLostException e) {
@@ -205,7 +218,7 @@ public final class FencepostLockProvider implements ExtensibleLockProvider {
         task.lease.moveAtMost(extended.getLockAtMostFor());
         renew(extended);
         task.lease.check();
-        task.lease.moveAtLeast(restAtLeast(extended, ClockProvider.now()));
+        task.moveAtLeast(restAtLeast(extended, ClockProvider.now()));
         return Optional.of(new HeldLock(extended, task));
       } catch (LeaseLostException e) {
         loss = e;

@@ -111,7 +111,8 @@ class ClosingTest {
 
   @Test
   void waitsForRevokedWorkAndThenReleasesDespiteTheMinimum() throws Exception {
-    Lease revoked = client.hold("r", HOUR.withAtLeast(Duration.ofMinutes(5)));
+    Lease revoked =
+        client.hold("r", HOUR.withAtLeast(Duration.ofMinutes(5)).withReleaseOnMarkFailed());
     revoked.lose(Loss.REVOKED);
     Lease other = client.hold("other", HOUR);
     var closed = beginClosing(client, other);
@@ -151,12 +152,12 @@ class ClosingTest {
   }
 
   @Test
-  void workThatStopsKeepsItsMinimum() throws Exception {
-    Lease lease = client.hold("r", HOUR.withAtLeast(Duration.ofMinutes(5)));
+  void workThatStopsEndsItsMinimum() throws Exception {
+    Lease lease =
+        client.hold("r", HOUR.withAtLeast(Duration.ofMinutes(5)).withReleaseOnMarkFailed());
     var closed = beginClosing(client, lease);
-    lease.markFailed();
     assertThrows(LeaseLostException.class, lease::close);
     closed.get();
-    assertTrue(cluster.isLocked("r") && cluster.remainingMinutes("r") <= 5);
+    assertFalse(cluster.isLocked("r"));
   }
 }

@@ -185,7 +185,7 @@ class CongestionTest {
     var batch = start(500, i -> () -> client.inspect("r" + i));
     eventually(window::hasQueue);
     blocking.get(0).free();
-    client.hold("job", HOUR.withAtLeast(Duration.ofMinutes(1)));
+    client.hold("job", HOUR.withAtLeast(Duration.ofMinutes(1)).withReleaseOnMarkFailed());
     assertTrue(resourcesInspected() < batch.size());
   }
 
@@ -201,7 +201,10 @@ class CongestionTest {
     start(100, i -> () -> window.enter(Lane.BEGUN, Deadline.after(100_000), null));
     eventually(window::hasQueue);
     Deadline minimum = Deadline.after(500);
-    var options = HOUR.withAtLeast(Duration.ofMillis(500)).withTimeout(Duration.ofMillis(400));
+    var options =
+        HOUR.withAtLeast(Duration.ofMillis(500))
+            .withReleaseOnMarkFailed()
+            .withTimeout(Duration.ofMillis(400));
     var job = start(1, i -> () -> client.hold("job", options)).get(0);
     while (!job.isDone()) {
       occupy(Lane.IMMEDIATE).complete(1, false);
@@ -219,7 +222,10 @@ class CongestionTest {
     cluster.commitMs = 300;
     var names = IntStream.range(0, 10).mapToObj(i -> "job" + i).toList();
     client.holdAll(
-        names, HOUR.withAtLeast(Duration.ofSeconds(1)).withTimeout(Duration.ofSeconds(2)));
+        names,
+        HOUR.withAtLeast(Duration.ofSeconds(1))
+            .withReleaseOnMarkFailed()
+            .withTimeout(Duration.ofSeconds(2)));
     assertTrue(names.stream().allMatch(cluster::isLocked));
   }
 

@@ -64,7 +64,7 @@ class EventsTest {
 
   @Test
   void eachLeaseEndsWithOneEvent() throws Exception {
-    Lease lease = client.hold("a", HOUR.withAtLeast(TTL));
+    Lease lease = client.hold("a", HOUR.withAtLeast(TTL).withReleaseOnMarkFailed());
     Event acquired = next("acquired", "a");
     assertEquals(lease.token(), acquired.token());
     assertEquals(TTL, acquired.ttl());

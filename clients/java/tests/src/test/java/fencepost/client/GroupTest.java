@@ -204,7 +204,7 @@ class GroupTest {
           }
           return null;
         };
-    LeaseGroup group = observed.holdAll(FOUR, LONG.withAtLeast(HOUR));
+    LeaseGroup group = observed.holdAll(FOUR, LONG.withAtLeast(HOUR).withReleaseOnMarkFailed());
     assertEquals(List.of("a", "b"), lockedDuringWait);
     assertEquals(2, requestsFor("d").stream().map(AcquireRequest::getRequestId).distinct().count());
     List<Long> tokens = group.leases().stream().map(Lease::token).toList();

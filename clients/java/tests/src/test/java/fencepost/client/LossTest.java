@@ -116,7 +116,11 @@ class LossTest {
     assertEquals(reason, reason(client.hold("r", HOUR)::close));
     assertEquals(reason, reason(client.holdSlot("s", 1, HOUR)::close));
     assertEquals(reason, reason(client.holdAll(List.of("a", "b"), HOUR)::close));
-    assertEquals(reason, reason(client.hold("m", HOUR.withAtLeast(Duration.ofHours(1)))::close));
+    assertEquals(
+        reason,
+        reason(
+            client.hold("m", HOUR.withAtLeast(Duration.ofHours(1)).withReleaseOnMarkFailed())
+                ::close));
   }
 
   @ParameterizedTest

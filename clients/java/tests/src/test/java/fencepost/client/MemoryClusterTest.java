@@ -66,10 +66,7 @@ class MemoryClusterTest {
             "a/b/exclusive",
             "a/exclusive/shared/0")
         .forEach(cluster::occupy);
-    try (Lease plain = client.hold("a")) {
-      client.holdExclusive("a").close();
-      plain.check();
-    }
+    client.hold("a").close();
   }
 
   @Test
@@ -121,7 +118,11 @@ class MemoryClusterTest {
   @Test
   void waiterGetsTheLockAfterTheMinimum() throws Exception {
     Deadline minimum = Deadline.after(150);
-    client.hold("r", HoldOptions.defaults().withAtLeast(Duration.ofMillis(151))).close();
+    client
+        .hold(
+            "r",
+            HoldOptions.defaults().withAtLeast(Duration.ofMillis(151)).withReleaseOnMarkFailed())
+        .close();
     cluster.client().elect("r").close();
     assertTrue(minimum.hasPassed());
   }

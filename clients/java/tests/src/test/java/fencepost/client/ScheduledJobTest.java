@@ -2,6 +2,7 @@ package fencepost.client;
 
 import static fencepost.client.FakeCluster.eventually;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -24,13 +25,19 @@ import org.junit.jupiter.params.provider.ValueSource;
 @Timeout(120)
 class ScheduledJobTest {
   private static final Duration MINUTE = Duration.ofMinutes(1);
-  private static final HoldOptions JOB = HoldOptions.defaults().withAtLeast(Duration.ofMinutes(10));
+  private static final HoldOptions MINIMUM =
+      HoldOptions.defaults().withAtLeast(Duration.ofMinutes(10));
+  private static final HoldOptions JOB = MINIMUM.withReleaseOnMarkFailed();
   private final FakeCluster cluster = new FakeCluster();
   private final FencepostClient client = cluster.client();
 
   @AfterEach
   void stop() {
     cluster.close();
+  }
+
+  private static HoldOptions job(boolean keep) {
+    return keep ? MINIMUM.withKeepAfterFailure(true) : JOB;
   }
 
   private static String invalidField(Executable call) {
@@ -45,7 +52,18 @@ class ScheduledJobTest {
     assertEquals("atMost", invalidField(() -> client.hold("r", JOB.withAtMost(MINUTE))));
     var withoutMinimum = HoldOptions.defaults().withKeepAfterFailure(true);
     assertEquals("keepAfterFailure", invalidField(() -> client.hold("r", withoutMinimum)));
+    assertEquals("atLeast", invalidField(() -> client.elect("r", MINIMUM)));
+    assertEquals("block", invalidField(() -> client.hold("r", MINIMUM, null)));
+    assertEquals("block", invalidField(() -> client.holdCall("r", MINIMUM, null)));
     assertEquals(List.of(), cluster.calls);
+  }
+
+  @Test
+  void holdWithoutAMinimumCannotGainOne() throws Exception {
+    try (Lease lease = client.hold("r")) {
+      assertEquals("atLeast", invalidField(() -> lease.moveAtLeast(MINUTE)));
+    }
+    assertFalse(cluster.isLocked("r"));
   }
 
   @Test
@@ -76,25 +94,24 @@ class ScheduledJobTest {
     assertTrue(Stream.of("s/slots/0", "a", "b", "open").allMatch(cluster::isLocked));
   }
 
-  @Test
-  void lostLeaseKeepsItsMinimum() throws Exception {
-    Lease lease = client.hold("r", JOB);
+  @ParameterizedTest
+  @ValueSource(booleans = {false, true})
+  void lossEndsTheMinimumUnlessItIsKept(boolean keep) throws Exception {
+    Lease lease = client.hold("r", job(keep));
     lease.lose(Loss.notRenewed(null, 0, lease.ttlMs));
-    lease.markFailed();
     assertThrows(LeaseLostException.class, lease::close);
-    assertTrue(cluster.isLocked("r"));
+    assertEquals(keep, cluster.isLocked("r"));
 
-    LeaseGroup group = client.holdAll(List.of("a", "b"), JOB);
-    group.lease("a").lose(Loss.REVOKED);
-    group.markFailed();
+    LeaseGroup group = client.holdAll(List.of("a", "b"), job(keep));
+    group.lease("b").lose(Loss.REVOKED);
     assertThrows(LeaseLostException.class, group::close);
-    assertTrue(cluster.isLocked("b"));
+    assertEquals(keep, cluster.isLocked("a"));
   }
 
   @ParameterizedTest
   @ValueSource(booleans = {false, true})
   void failureEndsTheMinimumUnlessItIsKept(boolean keep) throws Exception {
-    HoldOptions options = JOB.withKeepAfterFailure(keep);
+    HoldOptions options = job(keep);
     try (Lease lease = client.hold("r", options);
         Lease slot = client.holdSlot("s", 1, options);
         LeaseGroup group = client.holdAll(List.of("a", "b"), options);
@@ -113,7 +130,7 @@ class ScheduledJobTest {
   @ParameterizedTest
   @ValueSource(booleans = {false, true})
   void maximumCountsAsAFailure(boolean keep) throws Exception {
-    Lease hung = client.hold("hung", JOB.withKeepAfterFailure(keep));
+    Lease hung = client.hold("hung", job(keep));
     hung.moveAtMost(Duration.ZERO);
     eventually(() -> !hung.isInUse());
     assertThrows(LeaseLostException.class, hung::close);
@@ -123,7 +140,7 @@ class ScheduledJobTest {
   @Test
   void lastRenewalIsFinishedOnlyAfterTheWork() throws Exception {
     client.hold("returned", JOB).close();
-    client.hold("hung", JOB.withKeepAfterFailure(true)).moveAtMost(Duration.ZERO);
+    client.hold("hung", MINIMUM.withKeepAfterFailure(true)).moveAtMost(Duration.ZERO);
     eventually(() -> cluster.requests(RenewRequest.class).size() == 2);
     var sent = cluster.requests(RenewRequest.class).stream();
     assertEquals(List.of(true, false), sent.map(it -> it.getItems(0).getFinished()).toList());

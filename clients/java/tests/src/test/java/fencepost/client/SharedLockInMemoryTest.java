@@ -66,6 +66,23 @@ class SharedLockInMemoryTest {
   }
 
   @Test
+  void plainLockRefusesBothSidesUntilItsWorkHasFinished() throws Exception {
+    var brief =
+        HoldOptions.defaults().withWait(Duration.ofMillis(100)).withTimeout(Duration.ofSeconds(1));
+    client.hold(
+        "c",
+        HoldOptions.defaults().withAtLeast(HOUR),
+        plain -> {
+          var shared = assertThrows(CallFailedException.class, () -> client.holdShared("c", brief));
+          assertTrue(shared.isTemporary() && !shared.canHaveHadEffect());
+          var exclusive =
+              assertThrows(CallFailedException.class, () -> client.holdExclusive("c", brief));
+          assertTrue(exclusive.getMessage().contains("plain lock"), exclusive.getMessage());
+        });
+    client.holdShared("c").close();
+  }
+
+  @Test
   void lastFreeSlotIsFound() throws Exception {
     for (int n = 0; n < 255; n++) {
       cluster.occupy("c/shared/" + n);

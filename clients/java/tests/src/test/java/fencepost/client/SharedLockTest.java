@@ -50,7 +50,8 @@ class SharedLockTest {
   private final FakeCluster cluster = new FakeCluster();
   private final FencepostClient client = cluster.client();
   private final FutureTask<ExclusiveLease> waiter =
-      new FutureTask<>(() -> client.holdExclusive("c", LONG.withAtLeast(HOUR)));
+      new FutureTask<>(
+          () -> client.holdExclusive("c", LONG.withAtLeast(HOUR).withReleaseOnMarkFailed()));
   private final Thread thread = Threads.daemon("waiter", waiter);
 
   @AfterEach
@@ -197,9 +198,24 @@ class SharedLockTest {
   }
 
   @Test
+  void refusalBesideAPlainLockMovesNoCalls() throws Exception {
+    client.inspect("other");
+    Node node = client.calls.router.current();
+    int window = client.calls.window.size();
+    var refusal =
+        FakeCluster.error(Status.RESOURCE_EXHAUSTED, "LIMIT", Map.of("retry_after_ms", "10"));
+    cluster.on(AcquireRequest.class, request -> request.getAttempt() == 1 ? refusal : null);
+    client.holdShared("c", LONG).close();
+    var acquires = cluster.calls.stream().filter(call -> call.request() instanceof AcquireRequest);
+    assertEquals(1, acquires.map(FakeCluster.Call::node).distinct().count());
+    assertEquals(node, client.calls.router.current());
+    assertEquals(window, client.calls.window.size());
+  }
+
+  @Test
   void minimumOnTheExclusiveSideWarnsOnce() throws Exception {
     try (var log = new Log("fencepost.client")) {
-      HoldOptions minimum = LONG.withAtLeast(HOUR);
+      HoldOptions minimum = LONG.withAtLeast(HOUR).withReleaseOnMarkFailed();
       client.holdExclusive("without", LONG).close();
       client.hold("plain", minimum).close();
       assertInvalid(
@@ -229,7 +245,10 @@ class SharedLockTest {
       log.await(
           "the shared lock 100%/ ends with a slash, so it is a different lock from 100%: only"
               + " access rules need the slash");
-      cluster.client().holdExclusive("other/", LONG.withAtLeast(HOUR)).close();
+      cluster
+          .client()
+          .holdExclusive("other/", LONG.withAtLeast(HOUR).withReleaseOnMarkFailed())
+          .close();
       log.await("the shared lock other/ ends with a slash");
       log.await("the exclusive hold of other/ has a minimum hold");
       assertEquals(2, log.count("ends with a slash"));

@@ -130,7 +130,8 @@ class TicketTest {
   @Test
   void refusedDetachChangesNothing() throws Exception {
     try (Lease plain = client.hold("r");
-        Lease job = client.hold("job", HoldOptions.defaults().withAtLeast(HOUR));
+        Lease job =
+            client.hold("job", HoldOptions.defaults().withAtLeast(HOUR).withReleaseOnMarkFailed());
         LeaseGroup group = client.holdAll(List.of("a"))) {
       assertInvalid("keep", () -> plain.detach(Duration.ofMillis(99)));
       assertInvalid("lease", () -> job.detach(HOUR));
