@@ -227,8 +227,7 @@ export class Calls implements Transport {
     const { signal, isBackground, onFailure, onAnyFailure, onUnknownEffect, onMessage } = parameters;
     const { method, begun } = retries.call;
     const { node } = attempt;
-    const mayBeForeign = node && (node.foreignId !== undefined || this.#router.mayBeReused(node));
-    const error = mayBeForeign ? asOtherCluster(this.cluster, node, caught) : caught;
+    const error = node && this.#router.mayBeForeign(node) ? asOtherCluster(this.cluster, node, caught) : caught;
     const hadNoEffect = error instanceof CallFailedError && !error.canHaveHadEffect && !signal?.aborted;
     if (node && !hadNoEffect) {
       retries.canHaveHadEffect = true;
@@ -239,14 +238,12 @@ export class Calls implements Transport {
     onAnyFailure?.(error);
     if (!(error instanceof StatusError)) throw error;
     const isExcused = retries.isExcused(attempt, error);
-    // A limit must not move the other calls away from the leader.
-    const isHealthy = isExcused || (isLimited(error) && !mayBeForeign);
-    if (node && !isHealthy && !staysAtNode(error)) this.#recordFailure(node, method, error);
+    if (node && !isExcused && !staysAtNode(error)) this.#recordFailure(node, method, error);
     if (retries.decide(attempt, error, isExcused) === "now") return;
     if (isExcused && isRecall(error)) return retries.pause(attempt, error);
 
     this.#lastFailure = error;
-    const mayHaveMoved = !isHealthy && !isOverloaded(error);
+    const mayHaveMoved = !isExcused && !isOverloaded(error);
     if (mayHaveMoved && !isBackground) this.#members?.onFailure();
     onFailure?.(this.#explain(error));
     if (retries.waitsInOutage()) this.warn(error, onMessage && "a change of holder");

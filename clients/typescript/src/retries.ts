@@ -4,6 +4,7 @@ import { Attempt, type CallContext } from "./attempt.js";
 import { Backoff } from "./backoff.js";
 import { nowMs, sleep } from "./clock.js";
 import type { CallFailedError } from "./errors.js";
+import { Issuer } from "./gen/fencepost/v1/issuer_pb.js";
 import type { Node } from "./node.js";
 import { SLOW_TIMEOUT_MS_MAX, URGENT_TIMEOUT_MS_MAX } from "./progress.js";
 import {
@@ -129,9 +130,12 @@ export class Retries {
     if (this.lastError) this.#retryAt = this.context.router.choose(new Set());
   }
 
-  /** Whether the node is only slow or has recalled a waiter, so that the failure does not count against it. */
+  /** Whether the node is only slow, has recalled a waiter or reports a limit, so that the failure does not count against it. */
   isExcused({ node, connection, started }: Attempt, error: StatusError): boolean {
-    if (!connection) return false;
+    if (!node || !connection) return false;
+    // The leader decides on the limits of an Acquire, so no other node would accept it. Those of watches are per node.
+    if (isLimited(error))
+      return this.call.method === Issuer.method.acquire.name && !this.context.router.mayBeForeign(node);
     if (isTimeout(error)) return connection.progress.isCompleting(started);
     // A leader that is cut off fills up too, and an urgent call cannot wait until it notices.
     if (isOverloaded(error))

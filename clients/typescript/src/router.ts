@@ -67,6 +67,11 @@ export class Router {
     return this.outdated.includes(node.name) && this.nodes.some(({ name }) => !this.outdated.includes(name));
   }
 
+  /** Whether an error of the node, which has no header, may come from another cluster. */
+  mayBeForeign(node: Node): boolean {
+    return node.foreignId !== undefined || this.mayBeReused(node);
+  }
+
   choose(tried: Set<Node>, round = 1): Node {
     // Nearly all calls end here.
     if (tried.size === 0 && this.outdated.length === 0 && this.#preferred?.closed === false) return this.#preferred;

@@ -304,7 +304,7 @@ test("300 shared callers behind an exclusive holder all finish", async (t) => {
   await Promise.all([exclusive.release(), ...holds]);
 });
 
-test("the refusal for a plain lock ends as its error, and other calls stay at their node", async (t) => {
+test("the refusal for a plain lock ends as its error, and all calls stay at their node", async (t) => {
   const { client, acquire, inspect } = await fakeCluster(t, 3);
   await client.inspect("other");
   acquire.usually = failure(status.RESOURCE_EXHAUSTED, { effect: "none", retry_after_ms: "10" }, "LIMIT");
@@ -320,7 +320,7 @@ test("the refusal for a plain lock ends as its error, and other calls stay at th
       await client.inspect("other");
     }
   }
-  assert.equal(new Set(inspect.nodes).size, 1);
+  assert.equal(new Set([...inspect.nodes, ...acquire.nodes]).size, 1);
 });
 
 test("a grant has events only once its work begins", async (t) => {

@@ -55,8 +55,8 @@ function plainRefusal(name: string): StatusError {
 
 function sharedRefusal(name: string): StatusError {
   const message =
-    `\`${name}\` is held as a plain lock, which does not exclude the holders of a shared lock: let its holder take ` +
-    `the exclusive side, or use another name`;
+    `\`${name}\` is in use as a plain lock, which does not exclude the holders of a shared lock: let its holder take ` +
+    `the exclusive side, as in \`fencepost hold ${name} --exclusive\`, or rename one of the locks`;
   const info = { reason: "LIMIT", effect: "none", retry_after_ms: "20" };
   return new StatusError(message, status.RESOURCE_EXHAUSTED, info, false);
 }
@@ -83,7 +83,7 @@ export class MemoryIssuer {
     const name = sharedLockOf(resource);
     if (!name || sharedLockOf(name)) return undefined;
     const plain = this.#locks.get(name);
-    return plain && !plain.isFinished ? sharedRefusal(name) : undefined;
+    return plain && (!plain.isFinished || plain.waiters.size > 0) ? sharedRefusal(name) : undefined;
   }
 
   acquire({ resource, holder, ttlMs, waitMs }: v1.AcquireRequest): AcquireResponse | Promise<AcquireResponse> {
