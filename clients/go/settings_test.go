@@ -152,6 +152,12 @@ func TestEachCAOfAJoinedFileIsTrusted(t *testing.T) {
 	}
 }
 
+func TestEachPEMFileMayHaveCommentsInLatin1(t *testing.T) {
+	path := writeFile(t, "subject=Z\xfcrich\n"+textOf(t, selfSigned(t))+"# caf\xe9")
+	_, _, err := (&Config{CAFile: path, CertFile: path, KeyFile: path}).credentials(&logger{})
+	equal(t, err, nil)
+}
+
 func TestIndentedCAIsTrustedAndDisabledOneIsNot(t *testing.T) {
 	certificate := func() string {
 		block, _ := pem.Decode([]byte(textOf(t, selfSigned(t))))

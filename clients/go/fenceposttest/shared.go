@@ -38,10 +38,10 @@ func (s *issuer) isInSharedUse(resource string) bool {
 	return false
 }
 
-// isInPlainUse reports whether work runs under a plain lock that has the name of a shared lock.
+// isInPlainUse reports whether the plain lock with the name of a shared lock has running work or a waiter.
 func (s *issuer) isInPlainUse(sharedLock string) bool {
 	l := s.expire(sharedLock)
-	return l != nil && l.sharedLock == "" && !l.grant.isFinished
+	return l != nil && l.sharedLock == "" && (!l.grant.isFinished || len(l.queue) > 0)
 }
 
 func sharedUseError(resource string) error {
@@ -51,9 +51,9 @@ func sharedUseError(resource string) error {
 }
 
 func plainUseError(sharedLock string) error {
-	refusal := status.Newf(codes.ResourceExhausted, "`%s` is held as a plain lock, which does not exclude the holders of a shared lock: "+
-		"retry after its release, and let its holder take the exclusive side or use another name", sharedLock)
-	return withReason(refusal, "LIMIT", map[string]string{"effect": "none", "retry_after_ms": "250"})
+	refusal := status.Newf(codes.ResourceExhausted, "`%[1]s` is in use as a plain lock, which does not exclude the holders of a shared lock: "+
+		"let its holder take the exclusive side, as in `fencepost hold %[1]s --exclusive`, or rename one of the locks", sharedLock)
+	return withReason(refusal, "LIMIT", map[string]string{"effect": "none", "retry_after_ms": "500"})
 }
 
 func withReason(refusal *status.Status, reason string, metadata map[string]string) error {
