@@ -1,6 +1,6 @@
 """Each process of this program is a worker of a pool that divides the partitions of an outbox.
 
-Copy `Worker` and `wins`, which docs/using-locks.md explains. The rest is a demo, which moves messages from the table outbox to
+Copy the code above `Relay`; docs/using-locks.md explains it. The rest is a demo, which moves messages from the table outbox to
 the table delivered. It needs `pip install 'psycopg[binary]'`, and PostgreSQL at DATABASE_URL with the tables of partitions.sql.
 """
 
@@ -8,9 +8,12 @@ import argparse
 import asyncio
 import hashlib
 import logging
+import math
 import os
 import signal
 import socket
+import threading
+import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
@@ -19,13 +22,20 @@ from typing import Any, NamedTuple
 
 import fencepost
 import psycopg
-from fencepost.guard import StaleTokenError
+from fencepost.guard import ForeignTokenError, StaleTokenError
 from fencepost.guard.dbapi import fenced
 
 # Between two lists of the members, and between two holds of one lock.
 PAUSE_SECONDS = 1.0
+# How long an unfit worker stays out of the pool before it ends. A supervisor may restart it at once, and the others would then
+# never get to serve its share.
+ABSENCE_SECONDS = 10.0
 
 logger = logging.getLogger(__name__)
+
+
+class UnfitError(Exception):
+    """The worker cannot serve its share, and has left it to the others."""
 
 
 class _Held(NamedTuple):
@@ -36,12 +46,16 @@ class _Held(NamedTuple):
 
 @dataclass(kw_only=True)
 class Worker:
-    """A member of a pool that divides partitions. All workers must use the same `pool` and `partitions`, and unique names.
+    """A member of a pool that divides partitions. All workers must use the same `pool` and `partitions`.
 
     Args:
+        name: Must be unique, and stay the same after a restart. A crashed process remains a member for the TTL, so a worker
+            that keeps crashing would take a share under each new name.
         poll: The seconds that an idle worker waits before it calls `due` again.
         due: Returns those of the given partitions that have work.
-        batch: Does some work of a partition, and must fence its reads and writes. The worker never cancels it.
+        batch: Does some work of a partition, and must fence its reads and writes. Only `time_limit` cancels it.
+        time_limit: The seconds that a call of `due` or `batch` may take. If a call blocks the event loop for twice as long,
+            the worker closes the client.
     """
 
     client: fencepost.Client
@@ -52,21 +66,41 @@ class Worker:
     poll: float
     due: Callable[[list[int]], Awaitable[list[int]]]
     batch: Callable[[int, fencepost.Lease], Awaitable[None]]
+    time_limit: float = 60
 
     async def run(self) -> None:
         """Joins the pool, and runs one batch at a time. It logs the errors of `due` and `batch`, and calls them again.
 
         After a cancellation, or a permanent error of the cluster, it leaves the pool at once, finishes its batch, and raises.
         Close the client afterwards, which waits for the last releases.
+
+        After a foreign token, or a call beyond `time_limit`, it leaves the pool, and raises `UnfitError` 10 s later. Exit then,
+        because that call may still run.
         """
+        try:
+            await self._run_as_member()
+        except UnfitError as error:
+            logger.error("left the pool: %s", error)
+            await asyncio.sleep(ABSENCE_SECONDS)
+            raise
+
+    async def _run_as_member(self) -> None:
+        member = f"{self.pool}/members/{self.name}"
+        with suppress(fencepost.FencepostError):  # The hold deals with these.
+            if holder := (await self.client.ainspect(member)).holder:
+                advice = "unless it has crashed, give each worker its own name"
+                logger.warning("waiting for another process with this name (%s has %s); %s", holder, member, advice)
         self._held: dict[int, _Held] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._failure: asyncio.Future[None] = asyncio.Future()
-        membership = self._spawn(self._keep(f"{self.pool}/members/{self.name}", self._follow_members))
+        membership = self._spawn(self._keep(member, self._follow_members))
         polling = self._spawn(self._poll())
+        self._call_began, has_ended = math.inf, threading.Event()
+        threading.Thread(target=self._watch_calls, args=[has_ended], daemon=True).start()
         try:
             await self._failure
         finally:
+            has_ended.set()
             membership.cancel()
             polling.cancel()
             await asyncio.wait(self._tasks)
@@ -146,8 +180,10 @@ class Worker:
         while True:
             has_worked = False
             try:
-                for partition in await self.due(list(self._held)):
+                for partition in await self._limit("the search for work", self.due(list(self._held))):
                     has_worked |= await asyncio.shield(self._spawn(self._run_batch(partition)))
+            except UnfitError:
+                raise
             except Exception as error:
                 logger.warning("cannot look for work: %s", error)
             await asyncio.sleep(0 if has_worked else self.poll)
@@ -158,13 +194,38 @@ class Worker:
             return False
         try:
             async with held.busy:
-                await self.batch(partition, held.lease)
+                await self._limit(f"a batch of the partition {partition}", self.batch(partition, held.lease))
+        except UnfitError:
+            raise
+        except ForeignTokenError as error:
+            raise UnfitError(str(error)) from error
         except Exception as error:
             logger.warning("a batch of the partition %d has failed: %s", partition, error)
             if isinstance(error, StaleTokenError):
                 held.ended.set()  # A newer holder has worked, so only a new token helps.
             return False
         return True
+
+    async def _limit[T](self, what: str, call: Awaitable[T]) -> T:
+        """Raises `UnfitError` after the time limit. Unlike `asyncio.timeout`, it does not wait for a cleanup that hangs too."""
+        began, task = time.monotonic(), asyncio.ensure_future(call)
+        self._call_began = began
+        try:
+            await asyncio.wait([task], timeout=self.time_limit)
+        finally:
+            self._call_began = math.inf
+            task.cancel()
+        if not task.done() or time.monotonic() - began > self.time_limit:
+            raise UnfitError(f"{what} has exceeded the time limit of {self.time_limit:g} s")
+        return task.result()
+
+    def _watch_calls(self, has_ended: threading.Event) -> None:
+        """Closes the client if a call blocks the event loop. The client's thread would otherwise renew the locks for ever."""
+        while not has_ended.wait(self.time_limit / 2):
+            if time.monotonic() - self._call_began > 2 * self.time_limit:
+                logger.error("a call blocks the event loop, so the worker leaves the pool")
+                self.client.close()
+                return
 
 
 def wins(member: str, members: list[str], partition: int) -> bool:
@@ -225,11 +286,12 @@ class Relay:
 
 async def main() -> None:
     parser = argparse.ArgumentParser(description="Relays its share of the partitions of an outbox.")
-    parser.add_argument("--name", default=f"{socket.gethostname()}:{os.getpid()}", help="the unique name of this worker")
+    parser.add_argument("--name", default=socket.gethostname(), help="unique in the pool, and the same after a restart")
     parser.add_argument("--partitions", type=int, default=4096)
     parser.add_argument("--issuer", default="dev")
     parser.add_argument("--ttl", type=float, default=10, help="in seconds")
     parser.add_argument("--poll", type=float, default=0.2, help="the seconds after which an idle worker looks for messages")
+    parser.add_argument("--time-limit", type=float, default=60, help="the seconds after which a batch ends the worker")
     parser.add_argument("--delay", type=float, default=0, help="the seconds between reading a batch and applying it")
     parser.add_argument("--verbose", action="store_true", help="log each partition that this worker gets")
     arguments = parser.parse_args()
@@ -247,6 +309,7 @@ async def main() -> None:
             poll=arguments.poll,
             due=relay.due,
             batch=relay.batch,
+            time_limit=arguments.time_limit,
         )
         running = asyncio.create_task(worker.run())
         for number in (signal.SIGINT, signal.SIGTERM):

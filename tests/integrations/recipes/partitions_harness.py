@@ -114,18 +114,18 @@ class Outbox(ExitStack):
         query = "SELECT partition, array_agg(payload ORDER BY position) FROM delivered GROUP BY partition"
         delivered: dict[int, list[str]] = dict(self.db.execute(query))
         for partition in range(PARTITIONS):
-            assert delivered.get(partition) == self.sent[partition], f"the partition {partition} has other messages"
+            assert delivered.get(partition, []) == self.sent[partition], f"the partition {partition} has other messages"
         print(f"{sum(map(len, self.sent.values()))} messages were delivered once, and in order")
 
 
 @cache
-def scores(worker: str) -> list[tuple[bytes, str]]:
-    return [(hashlib.sha256(f"outbox/members/{worker} {n}".encode()).digest(), worker) for n in range(PARTITIONS)]
+def scores(worker: str, partitions: int) -> list[tuple[bytes, str]]:
+    return [(hashlib.sha256(f"outbox/members/{worker} {n}".encode()).digest(), worker) for n in range(partitions)]
 
 
 def owners(workers: Iterable[str]) -> list[str]:
     """Returns the worker that should have each partition."""
-    return [max(candidates)[1] for candidates in zip(*map(scores, workers), strict=True)]
+    return [max(candidates)[1] for candidates in zip(*(scores(worker, PARTITIONS) for worker in workers), strict=True)]
 
 
 def logged(worker: Replica, word: str, after: float) -> dict[int, float]:
@@ -156,8 +156,13 @@ class Pool(ExitStack):
 
     def join(self, language: str, delay: float = 0) -> Replica:
         name = f"{language}-{len(self._workers)}"
+        worker = self.members[name] = self.launch(language, name, "--name", name, delay=delay)
+        return worker
+
+    def launch(self, language: str, name: str, *arguments: str, delay: float = 0, time_limit: float = 600) -> Replica:
+        """Starts a process that `settle` does not expect to have a share."""
         command, unit = PROGRAMS[language]
-        options = ["--name", name, "--partitions", str(PARTITIONS), "--verbose"]
+        options = [*arguments, "--partitions", str(PARTITIONS), "--verbose", "--time-limit", f"{time_limit}{unit}"]
         options += ["--ttl", f"{TTL}{unit}", "--poll", f"{POLL}{unit}", "--delay", f"{delay}{unit}"]
         environment = {
             "DATABASE_URL": self.outbox.url(name),
@@ -165,7 +170,7 @@ class Pool(ExitStack):
             "FENCEPOST_HOLDER": name,
         }
         # On one machine, 100 workers would otherwise leave each node less CPU time than it needs.
-        worker = self.members[name] = Replica(name, ["nice", *command, *options], environment)
+        worker = Replica(name, ["nice", *command, *options], environment)
         self._workers.append(worker)
         self.callback(worker.kill)
         return worker
@@ -186,6 +191,9 @@ class Pool(ExitStack):
     def thaw(self, worker: Replica) -> None:
         self.members[worker.name] = worker
         worker.process.send_signal(signal.SIGCONT)
+
+    def memberships(self) -> int:
+        return len(list(self._client.list("outbox/members/")))
 
     def share(self, worker: Replica) -> list[int]:
         return [partition for partition, (holder, _) in self._grants.items() if holder == worker.name]

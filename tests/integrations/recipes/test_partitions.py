@@ -20,12 +20,12 @@ DELAY = 2
 @pytest.fixture
 def pool(tmp_path: Path) -> Iterator[Pool]:
     with Pool(tmp_path) as pool:
-        print(f"{PARTITIONS} partitions, with a TTL of {TTL} s")
         yield pool
 
 
 def start(pool: Pool, language: str) -> None:
     """The first worker takes all partitions, and others join while it has a backlog."""
+    print(f"{PARTITIONS} partitions, with a TTL of {TTL} s")
     pool.grow(language, 1)
     backlog = pool.outbox.send([*range(PARTITIONS), *[1] * 250])
     pool.grow(language, 8)
@@ -135,5 +135,39 @@ def test_pool_in_python(pool: Pool) -> None:
     stop_and_crash(pool, "python", 10)
     kill_leader(pool, "python")
     pool.grow("go", 10)  # Both languages can be in one pool.
+    pool.outbox.finish()
+    pool.shut_down()
+
+
+@pytest.fixture
+def few_partitions(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A single worker must keep up with the producer."""
+    monkeypatch.setattr("partitions_harness.PARTITIONS", 64)
+
+
+def await_line(worker: Replica, text: str) -> None:
+    wait_until(lambda: any(text in line for _, line in worker.lines), f"{text!r} from {worker.name}")
+
+
+@pytest.mark.usefixtures("few_partitions")
+@pytest.mark.parametrize("language", ["go", "python"])
+def test_faulty_workers(pool: Pool, language: str) -> None:
+    pool.grow(language, 1)
+
+    crashing = pool.launch(language, "crashing")
+    await_line(crashing, "serving")
+    # A second process with the default name waits, so a restart after a crash adds no member.
+    restarted = pool.launch(language, "restarted")
+    await_line(restarted, "waiting for another process with this name")
+    crashing.kill()
+    await_line(restarted, "serving")
+    assert pool.memberships() == 2
+    restarted.process.terminate()
+
+    foreign = pool.launch(language, "foreign", "--name", "foreign", "--issuer", "another")
+    slow = pool.launch(language, "slow", "--name", "slow", delay=3600, time_limit=2)
+    for worker, cause in [(foreign, "foreign fencing token"), (slow, "exceeded the time limit")]:
+        assert worker.process.wait(PATIENCE) == 1
+        await_line(worker, cause)
     pool.outbox.finish()
     pool.shut_down()

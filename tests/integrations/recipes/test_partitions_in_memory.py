@@ -11,7 +11,7 @@ from typing import NamedTuple
 import fencepost
 import partitions
 import pytest
-from fencepost.guard import StaleTokenError
+from fencepost.guard import ForeignTokenError, StaleTokenError
 from fencepost.testing import MemoryCluster
 from leader_harness import PATIENCE, wait_until
 
@@ -43,12 +43,13 @@ class Pool:
         self.due_error: Exception | None = None
         self.in_batch: list[Callable[[], Awaitable[object]]] = []  # Each runs once.
 
-    def start(self, name: str) -> None:
+    def start(self, name: str, time_limit: float = 60, ttl: float = 3600) -> None:
         client = self.clients[name] = self.cluster.client(timeout=0.5, holder=name)
         batch = partial(self.batch, name)
         worker = partitions.Worker(
-            client=client, pool="pool", name=name, partitions=len(ALL), ttl=3600, poll=POLL, due=self.find_due, batch=batch
+            client=client, pool="pool", name=name, partitions=len(ALL), ttl=ttl, poll=POLL, due=self.find_due, batch=batch
         )
+        worker.time_limit = time_limit
         task: Future[asyncio.Task[None]] = Future()
         self.loop.call_soon_threadsafe(lambda: task.set_result(asyncio.create_task(worker.run())))
         self.tasks[name] = task.result(PATIENCE)
@@ -99,6 +100,7 @@ class Pool:
 @pytest.fixture
 def pool(monkeypatch: pytest.MonkeyPatch) -> Iterator[Pool]:
     monkeypatch.setattr(partitions, "PAUSE_SECONDS", 0.05)
+    monkeypatch.setattr(partitions, "ABSENCE_SECONDS", 3)
     pool = Pool(asyncio.new_event_loop())
     thread = threading.Thread(target=pool.loop.run_forever, daemon=True)
     thread.start()
@@ -212,3 +214,46 @@ def test_permanent_error_ends_the_worker(pool: Pool) -> None:
     pool.clients["a"].close()
     wait_until(pool.tasks["a"].done, "the end of the worker")
     assert isinstance(pool.tasks["a"].exception(), fencepost.ClientClosedError | fencepost.LeaseLostError)
+
+
+async def hang_despite_cancellation(finish: asyncio.Event) -> None:
+    try:
+        await finish.wait()
+    finally:
+        await finish.wait()
+
+
+@pytest.mark.parametrize("fault", ["foreign fencing token", "time limit"])
+def test_unfit_worker_leaves_its_share_to_the_others_before_it_ends(pool: Pool, fault: str) -> None:
+    pool.start("b", time_limit=1)
+    pool.await_shares(SHARE_OF_B)
+    finish = asyncio.Event()
+    is_slow = fault == "time limit"
+    pool.in_batch.append(partial(hang_despite_cancellation, finish) if is_slow else partial(fail, ForeignTokenError("a", "b")))
+    assert pool.relay({1})[1].worker == "a"
+    pool.await_shares(set())
+    assert not pool.tasks["b"].done(), "a restart could take the share back at once"
+    wait_until(pool.tasks["b"].done, "the end of the worker")
+    error = pool.tasks["b"].exception()
+    assert isinstance(error, partitions.UnfitError)
+    assert fault in str(error)
+    pool.loop.call_soon_threadsafe(finish.set)
+
+
+def test_batch_that_blocks_the_event_loop_costs_the_share(pool: Pool) -> None:
+    pool.stop("a")
+    pool.start("b", time_limit=1, ttl=3)
+    pool.await_shares(ALL)
+    finish = threading.Event()
+
+    async def block() -> None:
+        finish.wait(2 * PATIENCE)
+
+    pool.in_batch.append(block)
+    pool.due = {1}
+    try:
+        wait_until(lambda: not pool.locks(), "the end of all locks")
+    finally:
+        finish.set()
+    wait_until(pool.tasks["b"].done, "the end of the worker")
+    assert pool.tasks["b"].exception()

@@ -8,7 +8,6 @@ import (
 	"context"
 	"database/sql"
 	"flag"
-	"fmt"
 	"log"
 	"log/slog"
 	"os"
@@ -24,18 +23,19 @@ import (
 )
 
 var (
-	name       = flag.String("name", defaultName(), "the unique name of this worker")
+	name       = flag.String("name", defaultName(), "the unique name of this worker, which must stay the same after a restart")
 	partitions = flag.Int("partitions", 4096, "the number of partitions")
 	issuer     = flag.String("issuer", "dev", "the issuer of the cluster")
 	ttl        = flag.Duration("ttl", 10*time.Second, "the TTL of all locks")
 	poll       = flag.Duration("poll", 200*time.Millisecond, "how often an idle worker looks for messages")
+	timeLimit  = flag.Duration("time-limit", time.Minute, "the time after which a batch ends the worker")
 	delay      = flag.Duration("delay", 0, "the time between reading a batch and applying it")
 	verbose    = flag.Bool("verbose", false, "log each partition that this worker gets")
 )
 
 func defaultName() string {
 	host, _ := os.Hostname()
-	return fmt.Sprintf("%s:%d", host, os.Getpid())
+	return host
 }
 
 type relay struct{ db *sql.DB }
@@ -108,7 +108,7 @@ func run(ctx context.Context) error {
 	defer client.Close()
 
 	r := relay{db}
-	pool := Pool{Client: client, Name: "outbox", Partitions: *partitions, TTL: *ttl, Poll: *poll, Due: r.due, Batch: r.batch}
+	pool := Pool{Client: client, Name: "outbox", Partitions: *partitions, TTL: *ttl, Poll: *poll, TimeLimit: *timeLimit, Due: r.due, Batch: r.batch}
 	return pool.Work(ctx, *name)
 }
 

@@ -2,9 +2,11 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -17,8 +19,16 @@ import (
 	"fencepost.invalid/fencepost/guard"
 )
 
-// pause separates two lists of the members, and two holds of one lock.
-const pause = time.Second
+const (
+	// pause separates two lists of the members, and two holds of one lock.
+	pause = time.Second
+	// absence is how long an unfit worker stays out of the pool before it ends. A supervisor may restart it at
+	// once, and the others would then never get to serve its share.
+	absence = 10 * pause
+)
+
+// ErrUnfit means that the worker cannot serve its share, and has left it to the others.
+var ErrUnfit = errors.New("the worker is unfit")
 
 // A Pool divides partitions among its workers. All of them must use the same Name and Partitions.
 type Pool struct {
@@ -28,9 +38,11 @@ type Pool struct {
 	TTL        time.Duration
 	// Poll is how long an idle worker waits before it calls Due again.
 	Poll time.Duration
+	// TimeLimit is how long a call of Due or Batch may take; 0 means a minute.
+	TimeLimit time.Duration
 	// Due returns those of the given partitions that have work.
 	Due func(ctx context.Context, partitions []int) ([]int, error)
-	// Batch does some work of a partition, and must fence its reads and writes. Its context never ends.
+	// Batch does some work of a partition, and must fence its reads and writes. Only TimeLimit ends its context.
 	Batch func(ctx context.Context, partition int, fence guard.Fence) error
 }
 
@@ -44,16 +56,34 @@ type worker struct {
 	results chan error
 }
 
-// Work joins the pool under a unique name, and runs one batch at a time. It logs the errors of Due and
-// Batch, and calls them again.
+// Work joins the pool, and runs one batch at a time. It logs the errors of Due and Batch, and calls them again.
+//
+// The name must be unique, and stay the same after a restart. A crashed process remains a member for the TTL, so
+// a worker that keeps crashing would take a share under each new name.
 //
 // When ctx ends, or after a permanent error of the cluster, the worker leaves the pool at once and finishes
 // its batch. Work then returns the cause. Close the client afterwards, which waits for the last releases.
+//
+// After a foreign token, or a call beyond TimeLimit, the worker leaves the pool, and returns ErrUnfit 10 s later.
+// Exit then, because that call may still run.
 func (p Pool) Work(ctx context.Context, name string) error {
+	err := p.workAsMember(ctx, name)
+	if errors.Is(err, ErrUnfit) {
+		slog.Error("left the pool", "error", err)
+		sleep(ctx, absence)
+	}
+	return err
+}
+
+func (p Pool) workAsMember(ctx context.Context, name string) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	w := &worker{Pool: p, member: p.Name + "/members/" + name, stop: stop, results: make(chan error)}
 	for range p.Partitions {
 		w.turns = append(w.turns, make(chan struct{}))
+	}
+	if state, err := p.Client.Inspect(ctx, w.member); err == nil && state.Token != 0 {
+		slog.Warn("waiting for another process with this name; unless it has crashed, give each worker its own name",
+			"name", name, "holder", state.Holder)
 	}
 	w.keep(ctx, w.member, w.followMembers)
 	for ctx.Err() == nil {
@@ -153,7 +183,12 @@ func (w *worker) serve(ctx context.Context, partition int, lease *fencepost.Leas
 		case <-ctx.Done():
 			return nil
 		case <-w.turns[partition]:
-			err := w.Batch(context.WithoutCancel(ctx), partition, lease)
+			err := w.limit(context.WithoutCancel(ctx), fmt.Sprint("a batch of the partition ", partition), func(ctx context.Context) error {
+				return w.Batch(ctx, partition, lease)
+			})
+			if _, isForeign := errors.AsType[*guard.ForeignTokenError](err); isForeign {
+				w.stop(fmt.Errorf("%w: %w", ErrUnfit, err))
+			}
 			w.results <- err
 			if stale := new(guard.StaleError); errors.As(err, &stale) {
 				return nil // A newer holder has worked, so only a new token helps.
@@ -168,11 +203,21 @@ func (w *worker) runBatches(ctx context.Context) (hasWorked bool) {
 	if share == nil {
 		return false
 	}
-	due, err := w.Due(ctx, *share)
-	if err != nil && ctx.Err() == nil {
-		slog.Warn("cannot look for work", "error", err)
+	var due []int
+	err := w.limit(ctx, "the search for work", func(ctx context.Context) (err error) {
+		due, err = w.Due(ctx, *share)
+		return err
+	})
+	if err != nil {
+		if ctx.Err() == nil {
+			slog.Warn("cannot look for work", "error", err)
+		}
+		return false
 	}
 	for _, partition := range due {
+		if ctx.Err() != nil {
+			break
+		}
 		select {
 		case w.turns[partition] <- struct{}{}:
 			if err := <-w.results; err != nil {
@@ -184,6 +229,22 @@ func (w *worker) runBatches(ctx context.Context) (hasWorked bool) {
 		}
 	}
 	return hasWorked
+}
+
+// limit stops the worker if a call exceeds the time limit. It does not wait for that call, which may ignore its context.
+func (w *worker) limit(ctx context.Context, what string, call func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	result, limit := make(chan error, 1), cmp.Or(w.TimeLimit, time.Minute)
+	go func() { result <- call(ctx) }()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(limit):
+		err := fmt.Errorf("%w: %s has exceeded the time limit of %v", ErrUnfit, what, limit)
+		w.stop(err)
+		return err
+	}
 }
 
 func sleep(ctx context.Context, duration time.Duration) {

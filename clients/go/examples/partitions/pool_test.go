@@ -326,3 +326,43 @@ func TestPermanentErrorEndsWork(t *testing.T) {
 		f.expectResult("a", fencepost.ErrClosed)
 	})
 }
+
+func TestUnfitWorkerLeavesItsShareToTheOthersBeforeItEnds(t *testing.T) {
+	hang := func() error { time.Sleep(10 * time.Minute); return nil }
+	for _, c := range []struct {
+		inBatch func() error
+		after   time.Duration
+	}{
+		{func() error { return fmt.Errorf("relay: %w", &guard.ForeignTokenError{}) }, 0},
+		{hang, time.Minute},
+	} {
+		scenario(t, func(f *fixture) {
+			f.start("b")
+			f.expectShares(shareOfB)
+			f.setBatch(func(context.Context, int) error {
+				f.setBatch(nil)
+				return c.inBatch()
+			})
+			f.relay(shareOfB[0])
+			time.Sleep(c.after)
+			if f.expectShares(nil); len(f.results["b"]) > 0 {
+				f.Fatal("a restart could take the share back at once")
+			}
+			f.expectResult("b", ErrUnfit)
+		})
+	}
+}
+
+func TestSearchThatHangsEndsTheWorker(t *testing.T) {
+	scenario(t, func(f *fixture) {
+		hang := func(ctx context.Context, _ []int) ([]int, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		pool := Pool{Client: f.cluster.Client(), Name: "pool", Partitions: testPartitions, TTL: testTTL, Poll: testPoll, Due: hang}
+		if err := pool.Work(f.Context(), "b"); !errors.Is(err, ErrUnfit) {
+			f.Fatal(err)
+		}
+		f.expectShares(nil)
+	})
+}
