@@ -23,7 +23,7 @@
 //! [`Client::hold_slot`] holds one slot of a semaphore, and [`Client::hold_all`] several resources. [`HeldLock::detach`]
 //! and [`Client::resume`] move a lock to another process. Programs without async code use [`BlockingClient`].
 //! [`Client::hold_shared`] and [`Client::hold_exclusive`] are the two sides of a shared lock.
-//! [`Options::listener`] is for metrics.
+//! [`Hold::run`] holds a lock around a closure, as a scheduled job needs. [`Options::listener`] is for metrics.
 //!
 //! The resource must reject stale tokens. `fencepost-guards` has guards for databases, files and services.
 //!
@@ -93,7 +93,7 @@ pub use api::register::{AheadToken, GuardRegister, GuardRegisterError, ReportOut
 pub use api::revoke::{PendingRevocation, RevokeReport};
 pub use api::status::{CallerIdentity, Leader, Member, NodeStatus, Role};
 pub use api::ticket::{Ticket, TicketError};
-pub use api::watch::{Change, EventBatch, Watch, WatchEvent, WatchOptions};
+pub use api::watch::{Change, EventBatch, Follower, Update, Watch, WatchEvent, WatchOptions};
 pub use api::{Client, Environment};
 pub use base::address::{Address, AddressError};
 pub use base::clock::{BootClock, BootInstant, Clock, Sleep};
@@ -109,8 +109,8 @@ pub use base::request::{AcquireRequest, RequestKey, RequestKeyError};
 pub use base::settings::{Options, SettingsError};
 pub use hold::{
     BlockingClient, CurrentHolder, DetachError, HeldExclusive, HeldLock, HeldLocks, Hold, HoldAll,
-    HoldError, HoldExclusive, HoldShared, HoldSlot, Holders, Resume, ResumeError, SharedLockNames,
-    TicketRefused, TicketRefusedReason,
+    HoldError, HoldExclusive, HoldRequest, HoldShared, HoldSlot, Holders, Resume, ResumeError,
+    RunError, SharedLockNames, TicketRefused, TicketRefusedReason, UntilHeld,
 };
 pub use leases::lost::LockLost;
 pub use transport::connections::Connector;

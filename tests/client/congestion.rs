@@ -157,7 +157,11 @@ async fn a_scheduled_job_passes_a_batch_but_is_not_sent_after_its_minimum() {
     expect_acquires(&node, LIMIT).await;
     let [_early, late] = ["early", "late"].map(|name| {
         let job = client.hold(&name.parse().unwrap()).timeout(SECOND);
-        tokio::spawn(job.at_least(Ttl::from_ms(1_200).unwrap()).into_future())
+        tokio::spawn(
+            job.at_least(Ttl::from_ms(1_200).unwrap())
+                .keep_after_failure()
+                .into_future(),
+        )
     });
     expect_acquires(&node, LIMIT).await;
     clock.advance(SECOND / 2);

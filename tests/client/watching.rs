@@ -322,3 +322,15 @@ async fn wait_until_free_checks_only_after_the_end_of_a_grant() {
         .unwrap();
     assert_eq!(node.count("inspect"), 3);
 }
+
+#[tokio::test]
+async fn holders_are_read_while_no_node_has_room_for_a_watch() {
+    let limit = || Action::Fail(Failure::new(Reason::Limit, "1,000 watches are open"));
+    let node = FakeNode::start_with("watch", limit).await;
+    let client = client(&[&node.address], LONG_TIMEOUT);
+    let mut holders = client.holders(&"jobs".parse().unwrap());
+    assert_eq!(holders.next().await.unwrap(), None);
+    node.configure(|node| node.grants = vec![fencepost_testing::fake::grant("jobs", "ann", 11)]);
+    let next = tokio::time::timeout(LONG_TIMEOUT, holders.next()).await;
+    assert_eq!(next.unwrap().unwrap().unwrap().holder.as_str(), "ann");
+}

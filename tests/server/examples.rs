@@ -7,7 +7,8 @@ use std::time::Duration;
 use fencepost::grant::Ttl;
 use fencepost::guard::EqualTokens;
 use fencepost::{
-    Change, Client, EventKind, HoldError, Options, ResumeError, TicketRefusedReason, WatchOptions,
+    Change, Client, EventKind, HoldError, Options, ResumeError, RunError, TicketRefusedReason,
+    WatchOptions,
 };
 use fencepost_guards::{
     Rules,
@@ -191,12 +192,19 @@ async fn minimum_hold() -> Outcome {
     let (_nodes, client) = start().await;
     let (job, minimum) = ("jobs/report".parse()?, Ttl::try_from(5 * MINUTE)?);
 
-    let lock = client.hold(&job).at_least(minimum).await?;
-    lock.release().await?;
+    let report = || client.hold(&job).at_least(minimum);
+
+    // A failure frees the lock for the retry.
+    let failed = report().run(async |_lock| Err::<(), _>("the disk is full"));
+    assert!(matches!(failed.await, Err(RunError::Work(_))));
+    report().run(async |lock| lock.check()).await?;
 
     // A second scheduler starts after the job has ended.
-    let late = client.hold(&job).at_least(minimum).await;
-    assert!(matches!(late, Err(HoldError::HeldByOther { .. })));
+    let late = report().run(async |lock| lock.check()).await;
+    assert!(matches!(
+        late,
+        Err(RunError::NotAcquired(HoldError::HeldByOther { .. }))
+    ));
     Ok(())
 }
 

@@ -264,7 +264,7 @@ impl Client {
         })
     }
 
-    pub(super) fn new_request_id(&self) -> RequestId {
+    pub(crate) fn new_request_id(&self) -> RequestId {
         RequestId::from(self.state.rng.request_id())
     }
 }

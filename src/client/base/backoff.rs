@@ -14,6 +14,10 @@ const OVERLOADED_MAX: Duration = Duration::from_secs(1);
 /// The longest delay that the client accepts from a server.
 const HINT_MAX: Duration = Duration::from_secs(5);
 
+/// The first and the longest delay of a watch that a limit has refused.
+const WATCH_LIMIT_FIRST: Duration = Duration::from_millis(500);
+const WATCH_LIMIT_MAX: Duration = Duration::from_secs(60);
+
 /// The number of failures in a row that an election can explain. With their delays, they take about 1.5 s.
 const ELECTION_FAILURES: u32 = 20;
 
@@ -57,6 +61,14 @@ pub(crate) fn outage_delay(failures: u32, fraction: f64) -> Duration {
     }
 }
 
+/// The additional delay of a watch after a round in which a limit has refused it, with `rounds` such rounds before. Room
+/// comes only when another watch ends, which may take hours.
+pub(crate) fn watch_limit_delay(rounds: u32, fraction: f64) -> Duration {
+    let doubled = WATCH_LIMIT_FIRST.saturating_mul(1 << rounds.min(20));
+    let jitter = fraction.clamp(0.0, 1.0) / 2.0;
+    doubled.min(WATCH_LIMIT_MAX).mul_f64(0.5 + jitter)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,6 +91,12 @@ mod tests {
         assert_eq!(delay(BackoffReason::TlsRefused, 10, 1.0), OVERLOADED_MAX);
         assert_eq!(outage_delay(ELECTION_FAILURES - 1, 1.0), Duration::ZERO);
         assert_eq!(outage_delay(ELECTION_FAILURES + 10, 1.0), OVERLOADED_MAX);
+    }
+
+    #[test]
+    fn a_watch_beyond_a_limit_is_retried_about_once_a_minute() {
+        assert_eq!(watch_limit_delay(1, 1.0), WATCH_LIMIT_FIRST * 2);
+        assert_eq!(watch_limit_delay(u32::MAX, 0.0), WATCH_LIMIT_MAX / 2);
     }
 
     #[test]

@@ -22,6 +22,12 @@ pub enum LossReason {
 }
 
 impl LossReason {
+    /// Returns whether the lock was taken away before its lease ended: it was revoked, or its holder has acquired it again.
+    #[must_use]
+    pub fn is_eviction(self) -> bool {
+        matches!(self, Self::Ended(EndedHow::Revoked | EndedHow::Superseded))
+    }
+
     /// Returns whether the same job can succeed if it runs again later.
     pub(crate) fn is_temporary(self) -> bool {
         self != Self::RuntimeStopped

@@ -7,7 +7,8 @@ use fencepost_core::resource::ResourceName;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use super::{Hold, Resume};
+use super::run::{Running, release};
+use super::{Hold, HoldRequest, Resume, RunError};
 use crate::api::Client;
 
 /// A client for programs without async code. It renews the leases on a separate thread.
@@ -79,6 +80,40 @@ impl BlockingClient {
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// Acquires what `hold` names, runs `work` on this thread, and releases the lock, as [`Hold::run`] does. But nothing
+    /// can stop the work if the lock is lost, so call [`check`](super::HeldLock::check) between its steps.
+    ///
+    /// ```no_run
+    /// # use fencepost::{BlockingClient, grant::Ttl, sequencer::Sequencer};
+    /// # fn write_report(_: &Sequencer) -> std::io::Result<()> { Ok(()) }
+    /// # fn example(client: BlockingClient) -> Result<(), Box<dyn std::error::Error>> {
+    /// let job = client.hold(&"jobs/report".parse()?).at_least(Ttl::from_ms(300_000)?);
+    /// client.run(job, |lock| write_report(lock.sequencer()))?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Hold::run`].
+    ///
+    /// # Panics
+    ///
+    /// In async code.
+    pub fn run<R: HoldRequest, T, E>(
+        &self,
+        hold: R,
+        work: impl FnOnce(&R::Held) -> Result<T, E>,
+    ) -> Result<T, RunError<E, R::Error>> {
+        let held = self.block_on(hold.acquire_for_closure());
+        let held = held.map_err(RunError::NotAcquired)?;
+        let running = Running::new(&held);
+        // Outside of `block_on`, so that the work can use it, or another runtime.
+        let result = work(&held).map_err(RunError::Work);
+        running.end(result.is_ok());
+        self.block_on(release(held, result))
     }
 
     /// Waits for the result of a call of this client or its locks.

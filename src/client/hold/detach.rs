@@ -1,12 +1,13 @@
-//! Turns a held lock into a ticket.
+//! Ends a hold without releasing its lock: turns it into a ticket, or lets it expire.
 
 use fencepost_core::grant::Ttl;
+use tokio::runtime::Handle;
 
 use super::handle::{HeldLock, Ownership};
 use crate::api::ticket::Ticket;
 use crate::base::error::Error;
 use crate::base::loss_reason::LossReason;
-use crate::base::outcome::{RenewOutcome, Renewal};
+use crate::base::outcome::{AcquiredGrant, RenewOutcome, Renewal};
 use crate::leases::lost::LockLost;
 use crate::leases::schedule::longest_resend_delay;
 use crate::transport::method::Renew;
@@ -61,10 +62,7 @@ impl HeldLock {
     pub async fn detach(&mut self, keep: Ttl) -> Result<String, DetachError> {
         self.check()?;
         self.check_detachable()?;
-        // In this order, because the renewer releases a grant that it finds lost, or renewed and no longer held.
-        self.lease.mark_detached();
-        let (_, runtime) = self.client.renewer.remove(self.id);
-        self.lease.mark_lost(LossReason::Released);
+        let runtime = self.stop_renewing();
         self.ownership = Ownership::Released;
         let on_drop = ReleaseOnDrop {
             lock: self,
@@ -100,6 +98,31 @@ impl HeldLock {
         Err(DetachError::Lost(lock.reported_loss(reason)))
     }
 
+    /// Stops the renewals, and leaves the resource locked until the lease expires. Use it if work that you cannot stop
+    /// still runs. Returns the grant, with the lease of its last renewal, which you can still
+    /// [renew](crate::Client::renew) or [release](crate::Client::release).
+    ///
+    /// If the lease has already run out on this client, its release may be on the way.
+    pub fn let_expire(mut self) -> AcquiredGrant {
+        let state = self.lease.state(self.client.now());
+        self.stop_renewing();
+        self.ownership = Ownership::Detached;
+        AcquiredGrant {
+            lease: state.lease,
+            safe_until: state.safe_until,
+            ..self.grant().clone()
+        }
+    }
+
+    /// Ends the hold in this process. Returns the runtime for a release.
+    fn stop_renewing(&self) -> Option<Handle> {
+        // In this order, because the renewer releases a grant that it finds lost, or renewed and no longer held.
+        self.lease.mark_detached();
+        let (_, runtime) = self.client.renewer.remove(self.id);
+        self.lease.mark_lost(LossReason::Released);
+        runtime
+    }
+
     fn check_detachable(&self) -> Result<(), Error> {
         if let Some(why) = self.why_not_detachable {
             return Err(Error::invalid("detach", "lease", why.to_owned()));
@@ -121,7 +144,7 @@ impl HeldLock {
 struct ReleaseOnDrop<'a> {
     lock: &'a mut HeldLock,
     keep: Ttl,
-    runtime: Option<tokio::runtime::Handle>,
+    runtime: Option<Handle>,
 }
 
 impl Drop for ReleaseOnDrop<'_> {

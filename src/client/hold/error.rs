@@ -108,8 +108,9 @@ impl HoldError {
     }
 
     /// Returns whether the client has lost its position in the queue, or its turn, because the cluster had no contact
-    /// with it for 2 s.
-    pub(super) fn has_missed_turn(&self) -> bool {
+    /// with it for 2 s. Such an error is an outage, and does not show that the resource is busy.
+    #[must_use]
+    pub fn has_missed_turn(&self) -> bool {
         match self {
             Self::LeftQueue { how, .. } => *how == LeftHow::Detached,
             Self::Ended { grant, .. } => grant.how == EndedHow::Expired,

@@ -15,7 +15,6 @@ use fencepost_core::grant::Ttl;
 use fencepost_core::resource::{Holder, ResourceName};
 use futures_util::future::{join_all, select_all, try_join_all};
 
-use super::outage::unless_in_outage;
 use super::{HeldLock, Hold, HoldError, HolderChoice, PendingHold};
 use crate::api::Client;
 use crate::base::clock::BootInstant;
@@ -38,7 +37,7 @@ pub struct HoldAll {
     holder: HolderChoice,
     ttl: Ttl,
     wait: Duration,
-    minimum: Minimum,
+    pub(super) minimum: Minimum,
 }
 
 /// The locks of [`Client::hold_all`]. If one is lost, the whole hold is lost. The others are still renewed until you
@@ -112,6 +111,12 @@ impl HoldAll {
         self
     }
 
+    /// Allows an awaited hold to have a minimum; see [`Hold::release_on_mark_failed`].
+    pub fn release_on_mark_failed(mut self) -> Self {
+        self.minimum.release_on_mark_failed = true;
+        self
+    }
+
     /// Replaces the timeout of the client for this hold; see [`Hold::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.client.set_timeout(timeout);
@@ -136,7 +141,7 @@ impl HoldAll {
         self
     }
 
-    async fn run(self) -> Result<HeldLocks, HoldError> {
+    async fn acquire(self) -> Result<HeldLocks, HoldError> {
         if !(1..=RESOURCES_MAX).contains(&self.resources.len()) {
             let limit = format!("it needs 1 to {RESOURCES_MAX} different names");
             return Err(Error::invalid("hold_all", "resources", limit).into());
@@ -184,7 +189,7 @@ impl HoldAll {
                 }
                 hold.acquire(&holder).await
             };
-            let acquire = unless_in_outage(&self.client, start.plus(self.wait), acquire);
+            let acquire = self.client.unless_in_outage(start.plus(self.wait), acquire);
             let result = held.while_held(acquire).await;
             let result = result.map_err(HoldError::ended_early).flatten();
             hold.warn_if_nested(&result, || hold.is_held_here(&holder));
@@ -277,7 +282,7 @@ impl IntoFuture for HoldAll {
 
     /// Dropping the future is safe: the client leaves the queue, and releases what it has acquired.
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
+        Box::pin(self.acquire())
     }
 }
 
@@ -306,8 +311,15 @@ impl HeldLocks {
 
     /// Separates the locks, for example to release one early. They are sorted by resource.
     #[must_use = "dropping the locks releases them"]
-    pub fn into_locks(self) -> Vec<HeldLock> {
-        self.locks
+    pub fn into_locks(mut self) -> Vec<HeldLock> {
+        std::mem::take(&mut self.locks)
+    }
+
+    /// Joins the result of [`into_locks`](Self::into_locks) again. This is for the `fencepost` command, and is not a
+    /// stable interface.
+    #[doc(hidden)]
+    pub fn from_locks(locks: Vec<HeldLock>) -> Self {
+        Self { locks }
     }
 
     /// Checks the clock: returns an error if any lock is lost.
@@ -321,14 +333,7 @@ impl HeldLocks {
 
     /// Completes when any lock is lost; see [`HeldLock::lost`].
     pub fn lost(&self) -> impl Future<Output = LockLost> + Send + use<> {
-        let losses = self.locks.iter().map(|lock| Box::pin(lock.lost()));
-        let losses: Vec<_> = losses.collect();
-        async move {
-            if losses.is_empty() {
-                return std::future::pending().await;
-            }
-            select_all(losses).await.0
-        }
+        first_loss(&self.locks)
     }
 
     /// The shortest [`HeldLock::remaining`] of the locks.
@@ -373,16 +378,50 @@ impl HeldLocks {
     ///
     /// As [`HeldLock::release`]. All releases are sent in any case, and a lost lock takes precedence over other errors.
     pub async fn release(self) -> Result<Vec<ReleaseOutcome>, Error> {
-        // The last one first, so that the next holder of the first usually finds the others free.
-        let mut results = join_all(self.locks.into_iter().rev().map(HeldLock::release)).await;
-        results.reverse();
-        let is_lost = |error: &Error| matches!(error.kind(), ErrorKind::Lost { .. });
-        if let Some(lost) = results
-            .iter()
-            .position(|it| it.as_ref().is_err_and(is_lost))
-        {
-            results.swap(0, lost);
-        }
+        let results = self.end().await.map_err(LockLost::into_release_error)?;
         results.into_iter().collect()
+    }
+
+    /// As [`release`](Self::release), with a loss as the outer error.
+    pub(super) async fn end(mut self) -> Result<Vec<Result<ReleaseOutcome, Error>>, LockLost> {
+        self.fail_if_lost();
+        // The last one first, so that the next holder of the first usually finds the others free.
+        let results = join_all(self.locks.iter_mut().rev().map(HeldLock::end)).await;
+        let results: Result<Vec<_>, _> = results.into_iter().rev().collect();
+        if results.is_err() {
+            // If only its release has shown the loss of one lock, the others have kept their minimum hold.
+            let kept = self
+                .locks
+                .iter_mut()
+                .rev()
+                .filter(|lock| lock.end_minimum());
+            let releases: Vec<_> = kept.map(HeldLock::give_back).collect();
+            join_all(releases).await;
+        }
+        results
+    }
+
+    /// The loss of one lock ends the minimum hold of all, because a retry needs them all.
+    fn fail_if_lost(&self) {
+        if self.locks.iter().any(|lock| lock.loss().is_some()) {
+            self.mark_failed();
+        }
+    }
+}
+
+impl Drop for HeldLocks {
+    fn drop(&mut self) {
+        self.fail_if_lost();
+    }
+}
+
+/// Completes when any of `locks` is lost.
+pub(super) fn first_loss(locks: &[HeldLock]) -> impl Future<Output = LockLost> + Send + use<> {
+    let losses: Vec<_> = locks.iter().map(|lock| Box::pin(lock.lost())).collect();
+    async move {
+        if losses.is_empty() {
+            return std::future::pending().await;
+        }
+        select_all(losses).await.0
     }
 }

@@ -43,6 +43,7 @@ pub struct HeldLock {
     pub(super) ownership: Ownership,
     /// Set if it comes from a hold of several resources or of a shared lock.
     pub(super) why_not_detachable: Option<&'static str>,
+    has_minimum: bool,
 }
 
 /// Whether the handle still has to release its grant.
@@ -51,7 +52,7 @@ pub(super) enum Ownership {
     Held,
     /// A release has begun.
     Released,
-    /// The grant belongs to a ticket.
+    /// The grant belongs to a ticket, or is left to expire.
     Detached,
 }
 
@@ -65,19 +66,23 @@ impl HeldLock {
             id,
             ownership: Ownership::Held,
             why_not_detachable: None,
+            has_minimum: false,
         }
     }
 
     /// The work starts now, and with it the minimum hold.
-    pub(super) fn keep_at_least(&self, minimum: Minimum) {
+    pub(super) fn keep_at_least(&mut self, minimum: Minimum) {
+        self.has_minimum = minimum.at_least.is_some();
         let holds = &self.client.state.cleanup.minimum_holds;
         holds.insert(self.client.now(), self.token().value(), minimum);
     }
 
     /// Reports that the work has failed, so that releasing or dropping the lock frees it at once, in spite of a
-    /// [minimum hold](super::Hold::at_least). A scheduler's retry can then run the job. A panic has the same effect.
+    /// [minimum hold](super::Hold::at_least). A scheduler's retry can then run the job. A panic and the loss of the
+    /// lock have the same effect. It does nothing with [`keep_after_failure`](super::Hold::keep_after_failure).
     ///
-    /// It does nothing if the lock is lost, or with [`keep_after_failure`](super::Hold::keep_after_failure).
+    /// A hold with [`release_on_mark_failed`](super::Hold::release_on_mark_failed) promises this call.
+    /// [`run`](super::Hold::run) makes it by itself.
     ///
     /// ```no_run
     /// # use std::error::Error;
@@ -92,10 +97,13 @@ impl HeldLock {
     /// # }
     /// ```
     pub fn mark_failed(&self) {
-        if self.check().is_ok() {
-            let holds = &self.client.state.cleanup.minimum_holds;
-            holds.end_after_failure(self.token().value());
-        }
+        self.end_minimum();
+    }
+
+    /// As [`mark_failed`](Self::mark_failed). Returns whether the minimum hold has applied until now.
+    pub(super) fn end_minimum(&self) -> bool {
+        let holds = &self.client.state.cleanup.minimum_holds;
+        self.has_minimum && holds.end_after_failure(self.token().value())
     }
 
     /// The fencing token. It never changes, even after the lock is lost.
@@ -279,14 +287,26 @@ impl HeldLock {
     ///
     /// Another kind if no node answered in time. The client then goes on trying in the background, for one TTL.
     pub async fn release(mut self) -> Result<ReleaseOutcome, Error> {
-        let known_loss = self.check().err();
-        // A detach ends the hold with this reason.
-        let known_loss = known_loss.filter(|lost| lost.reason != LossReason::Released);
+        self.end().await.map_err(LockLost::into_release_error)?
+    }
+
+    /// As [`release`](Self::release), with a loss as the outer error.
+    pub(super) async fn end(&mut self) -> Result<Result<ReleaseOutcome, Error>, LockLost> {
+        let known_loss = self.loss();
+        if known_loss.is_some() {
+            self.mark_failed();
+        }
         let result = self.give_back().await;
         match known_loss.or_else(|| self.eviction(result.as_ref().ok()?)) {
-            Some(lost) => Err(lost.into_release_error()),
-            None => result,
+            Some(lost) => Err(lost),
+            None => Ok(result),
         }
+    }
+
+    /// Returns the loss, unless this process has ended the hold.
+    pub(super) fn loss(&self) -> Option<LockLost> {
+        let lost = self.check().err();
+        lost.filter(|lost| lost.reason != LossReason::Released)
     }
 
     /// Returns the loss if `outcome` shows that the lock was taken away before its lease ended.
@@ -294,8 +314,8 @@ impl HeldLock {
         let ReleaseOutcome::Ended(ended) = outcome else {
             return None;
         };
-        let is_evicted = matches!(ended.how, EndedHow::Revoked | EndedHow::Superseded);
-        is_evicted.then(|| self.reported_loss(LossReason::Ended(ended.how)))
+        let reason = LossReason::Ended(ended.how);
+        reason.is_eviction().then(|| self.reported_loss(reason))
     }
 
     /// The loss that a response of the cluster has shown, after the renewals had ended.
@@ -373,19 +393,19 @@ impl Drop for HeldLock {
         if self.ownership != Ownership::Held {
             return;
         }
-        if thread::panicking() {
+        let (was_kept, runtime) = self.client.renewer.remove(self.id);
+        let loss = self.loss().map(|lost| lost.reason);
+        if loss.is_some() || thread::panicking() {
             self.mark_failed();
         }
-        let (was_kept, runtime) = self.client.renewer.remove(self.id);
-        // A revoked grant waits for this release. After any other loss, the grant has ended, or the background task has
-        // released it.
-        let may_be_live = |lost: LockLost| {
-            matches!(
-                lost.reason,
-                LossReason::RuntimeStopped | LossReason::Ended(EndedHow::Revoked)
-            )
+        let may_be_live = match loss {
+            // A revoked grant waits for this release.
+            Some(LossReason::RuntimeStopped | LossReason::Ended(EndedHow::Revoked)) => true,
+            // The background task has released it, but may have kept its minimum hold.
+            Some(LossReason::NotRenewed) => self.has_minimum,
+            _ => false,
         };
-        if was_kept || self.check().is_err_and(may_be_live) {
+        if was_kept || may_be_live {
             self.start_release(None, runtime.as_ref());
         }
     }

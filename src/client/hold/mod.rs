@@ -3,7 +3,7 @@
 //! A [`Hold`] acquires one resource and returns a [`HeldLock`], whose lease the [`renewer`] extends until it is
 //! released or lost. Semaphores ([`slots`]), several resources ([`group`]) and read-write locks ([`shared_lock`]) are
 //! recipes on top of that: the cluster knows only exclusive locks. [`detach`] and [`resume`] move a lock to another
-//! process, and [`blocking`] serves programs without async code.
+//! process. [`run`] holds any of these around a closure, and [`blocking`] serves programs without async code.
 
 mod blocking;
 mod detach;
@@ -13,12 +13,15 @@ mod handle;
 mod holders;
 mod outage;
 mod pending;
+mod queue;
 mod reads;
 mod renewer;
 mod resume;
+mod run;
 mod shared_lock;
 mod slot_watch;
 mod slots;
+mod until_held;
 
 pub use blocking::BlockingClient;
 pub use detach::DetachError;
@@ -27,8 +30,10 @@ pub use group::{HeldLocks, HoldAll};
 pub use handle::HeldLock;
 pub use holders::{CurrentHolder, Holders};
 pub use resume::{Resume, ResumeError, TicketRefused, TicketRefusedReason};
+pub use run::{HoldRequest, RunError};
 pub use shared_lock::{HeldExclusive, HoldExclusive, HoldShared, SharedLockNames};
 pub use slots::HoldSlot;
+pub use until_held::UntilHeld;
 
 use std::fmt;
 use std::pin::Pin;
@@ -37,27 +42,14 @@ use std::time::Duration;
 use fencepost_core::grant::{LeftHow, Ttl};
 use fencepost_core::resource::{Holder, ResourceName};
 use tokio::runtime::Handle;
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::api::Client;
 use crate::api::holder::parse_owner;
-use crate::base::clock::BootInstant;
 use crate::base::error::Error;
-use crate::base::loss_reason::LossReason;
-use crate::base::outcome::{AcquireOutcome, AcquiredGrant};
-use crate::leases::cleanup::{BRIEF_WAIT, Minimum};
-use error::{ClaimError, unclaimed};
-use outage::unless_in_outage;
+use crate::base::outcome::AcquiredGrant;
+use crate::leases::cleanup::Minimum;
 use pending::PendingHold;
-
-/// The shortest remaining wait for which the client rejoins the queue.
-const REQUEUE_WAIT_MIN: Duration = Duration::from_secs(1);
-
-/// The delay before another attempt of [`Hold::until_held`].
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// How often [`Hold::until_held`] logs that it fails.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A request to acquire and hold a resource; see [`Client::hold`]. Await it.
 #[derive(Clone)]
@@ -159,9 +151,12 @@ impl Hold {
     /// Keeps the resource locked for at least this time from when the hold returns, 100 ms to 24 h. A scheduled job that ends
     /// early then does not run again on a machine whose clock is late.
     ///
-    /// It also applies if the lock is dropped or lost. It raises the [TTL](Self::ttl) to this time, so it survives a crash.
-    /// A release does not wait for it. If the work fails, call [`mark_failed`](HeldLock::mark_failed), so that a scheduler's
-    /// retry finds the lock free.
+    /// Pass the work to [`run`](Self::run). The minimum then stays only after a success, so that a scheduler's retry of a
+    /// failed job finds the lock free. If you await the hold instead, the library cannot see the result of the work, and
+    /// the hold fails unless it has [`release_on_mark_failed`](Self::release_on_mark_failed) or
+    /// [`keep_after_failure`](Self::keep_after_failure).
+    ///
+    /// The minimum raises the [TTL](Self::ttl) to this time, so it survives a crash. A release does not wait for it.
     ///
     /// Without a [wait](Self::wait), the hold passes other holds of a busy client. It fails if it still cannot send its
     /// request within this time, or within its timeout if that is longer: the job may have run elsewhere by then.
@@ -170,10 +165,20 @@ impl Hold {
         self
     }
 
-    /// Keeps the [minimum hold](Self::at_least) after a panic or [`mark_failed`](HeldLock::mark_failed) too. Use it for a job
-    /// that must never repeat. The hold fails if it has no minimum.
+    /// Keeps the [minimum hold](Self::at_least) after a failure too. Use it for a job that must never repeat. The hold
+    /// fails if it has no minimum.
     pub fn keep_after_failure(mut self) -> Self {
         self.minimum.keep_after_failure = true;
+        self
+    }
+
+    /// Allows an awaited hold to have a [minimum](Self::at_least). You promise to call
+    /// [`mark_failed`](HeldLock::mark_failed) if the work fails or is cancelled: **a handle that is released or dropped
+    /// without that call keeps the minimum**, also after `?`, unless the lock is lost or the thread panics.
+    ///
+    /// The hold fails if it has no minimum, or also has [`keep_after_failure`](Self::keep_after_failure).
+    pub fn release_on_mark_failed(mut self) -> Self {
+        self.minimum.release_on_mark_failed = true;
         self
     }
 
@@ -209,61 +214,6 @@ impl Hold {
     pub fn take_over(mut self, holder: &Holder) -> Self {
         self.holder = HolderChoice::TakeOver(holder.clone());
         self
-    }
-
-    /// Waits until the resource is acquired, without a time limit, through elections and outages. The client
-    /// rejoins the queue whenever it has to. A configured [wait](Self::wait) applies to each time in the queue.
-    ///
-    /// If the cluster cannot be reached, the client logs a warning every minute, and a listener hears
-    /// [`NotAcquired`](crate::EventKind::NotAcquired) after each timeout. Dropping the future is safe: the client leaves the queue.
-    ///
-    /// # Errors
-    ///
-    /// Errors that a retry cannot fix.
-    pub async fn until_held(mut self) -> Result<HeldLock, Error> {
-        if self.wait.is_zero() {
-            self.wait = Duration::from_millis(fencepost_core::limits::WAIT_MS_MAX);
-        }
-        let pending = self.begin();
-        let result = tokio::select! {
-            biased;
-            result = self.acquire_until_held() => result,
-            never = pending.report_outages(&self.client) => never,
-        };
-        match &result {
-            Ok(lock) => pending.acquired(lock),
-            Err(error) => pending.failed(error),
-        }
-        result.inspect(|lock| lock.keep_at_least(self.minimum))
-    }
-
-    async fn acquire_until_held(&self) -> Result<HeldLock, Error> {
-        // All attempts have the same name, so that a later one takes over a grant whose response was lost.
-        let holder = self.prepare()?;
-        let mut next_warning = BootInstant::from_boot(Duration::ZERO);
-        let mut is_nested = false;
-        loop {
-            let result = self.acquire(&holder).await;
-            is_nested = is_nested || self.warn_if_nested(&result, || self.is_held_here(&holder));
-            match result {
-                Ok(lock) => return Ok(lock),
-                Err(HoldError::Failed(error)) if !error.may_retry() => return Err(error),
-                Err(HoldError::Failed(error)) => {
-                    let (now, log) = (self.client.now(), &self.client.state.log);
-                    if now >= next_warning {
-                        let line = move |resource: &str| {
-                            warn!(resource, %error, "cannot acquire the resource; retrying");
-                        };
-                        log.write_combined("a hold is retried", self.resource.as_str(), line);
-                        next_warning = now.plus(WARNING_INTERVAL);
-                    }
-                }
-                // The wait is over, or another client with the same holder name has taken the resource over. The
-                // delay keeps two such clients from superseding each other in a busy loop.
-                Err(_) => {}
-            }
-            tokio::time::sleep(RETRY_DELAY).await;
-        }
     }
 
     /// A hold with a minimum and no wait is a scheduled job. Call this when the hold is awaited.
@@ -311,95 +261,19 @@ impl Hold {
         self.holder.choose(&self.client)
     }
 
-    /// Acquires the resource as `holder`. Rejoins the queue if the client has lost its position or its turn. If the
-    /// wait is over by then, tries once more without a wait: the process was paused, and the resource may be free.
+    /// Acquires the resource as `holder`.
     async fn acquire(&self, holder: &Holder) -> Result<HeldLock, HoldError> {
-        let start = self.client.now();
-        let mut wait = self.wait;
-        let mut missed_turn = None;
-        loop {
-            let result = self.acquire_once(holder, wait).await;
-            let is_last = wait.is_zero();
-            wait = self.wait.saturating_sub(self.client.now().since(start));
-            match result {
-                Err(error) if error.has_missed_turn() && !is_last => {
-                    let text = error.to_string();
-                    self.client.state.log.write(move || {
-                        info!(error = %text, "the cluster had no contact with this client; joining the queue again");
-                    });
-                    if wait < REQUEUE_WAIT_MIN {
-                        wait = Duration::ZERO;
-                    }
-                    missed_turn = Some(error);
-                }
-                // An earlier request may have been granted, and this refusal would hide it.
-                Err(refusal @ HoldError::HeldByOther { .. }) => {
-                    return Err(missed_turn.unwrap_or(refusal));
-                }
-                // So would an error which says that nothing has happened.
-                Err(HoldError::Failed(error))
-                    if error.may_retry() && !error.can_have_had_effect() =>
-                {
-                    let granted = missed_turn.filter(|it| matches!(it, HoldError::Ended { .. }));
-                    return Err(granted.unwrap_or(HoldError::Failed(error)));
-                }
-                result => return result,
-            }
-        }
-    }
-
-    async fn acquire_once(&self, holder: &Holder, wait: Duration) -> Result<HeldLock, HoldError> {
         let (client, resource) = (&self.client, self.resource.clone());
-        let request = client.acquire_request(resource.clone(), holder.clone(), self.lease());
-        let mut request = request.wait(wait);
-        request.accepts_uncommitted = !wait.is_zero();
-        match client.acquire_with(&mut request).await {
-            // There is no await between the response and the handle, so a dropped future leaves no lease that
-            // would be renewed.
-            Ok(AcquireOutcome::Granted(grant)) => Ok(start(client, grant).await?),
-            Ok(AcquireOutcome::HeldByOther(by)) => {
-                let by = Box::new(by);
-                Err(HoldError::HeldByOther { resource, by })
-            }
-            Ok(AcquireOutcome::Ended(grant)) => Err(HoldError::Ended { resource, grant }),
-            Ok(AcquireOutcome::LeftQueue(how)) => Err(HoldError::LeftQueue { resource, how }),
-            Err(error) => {
-                // The caller cannot repeat this request, so a grant whose response was lost must not stay.
-                if error.can_have_had_effect() {
-                    client.withdraw_in_background(&mut request, &Handle::current());
-                }
-                Err(error.into())
-            }
+        let request = client.acquire_request(resource, holder.clone(), self.lease());
+        let mut request = request.wait(self.wait);
+        request.accepts_uncommitted = !self.wait.is_zero();
+        let result = queue::acquire(client, &mut request, queue::Owner::Library).await;
+        // The caller cannot repeat this request, so a grant whose response was lost must not stay.
+        if request.outcome_unknown {
+            client.withdraw_in_background(&mut request, &Handle::current());
         }
+        result
     }
-}
-
-/// Begins to keep a new grant alive. One whose renewal is already due is renewed first. Otherwise, the work could start with
-/// almost no lease left.
-async fn start(client: &Client, mut grant: AcquiredGrant) -> Result<HeldLock, ClaimError> {
-    let fresh_until = client.now().plus(grant.lease - grant.lease / 3);
-    grant.safe_until.take_if(|until| *until <= fresh_until);
-    claim(client, HeldLock::new(client, grant)).await
-}
-
-/// Waits for the first renewal if the start of the lease is not known, because the grant came from the queue or its
-/// response was repeated or late. Until then, the lease may have expired unnoticed.
-async fn claim(client: &Client, lock: HeldLock) -> Result<HeldLock, ClaimError> {
-    if lock.safe_until().is_some() {
-        return Ok(lock);
-    }
-    let error = match tokio::time::timeout(client.timeout, lock.claimed()).await {
-        Ok(Ok(_)) => return Ok(lock),
-        // The cluster has ended the grant, so there is nothing to release.
-        Ok(Err(lost)) if lost.reason != LossReason::NotRenewed => {
-            return Err(ClaimError::Lost(lost));
-        }
-        Ok(Err(lost)) => ClaimError::Lost(lost),
-        Err(_) => ClaimError::Failed(unclaimed(client, lock.renewal_error().as_deref())),
-    };
-    // The program may end with this error. The release continues in the background.
-    let _ = tokio::time::timeout(BRIEF_WAIT, lock.release()).await;
-    Err(error)
 }
 
 impl IntoFuture for Hold {
@@ -415,10 +289,15 @@ impl IntoFuture for Hold {
             let holder = self.prepare()?;
             let pending = self.begin();
             let deadline = self.client.now().plus(self.wait);
-            let result = unless_in_outage(&self.client, deadline, self.acquire(&holder)).await;
+            let result = self
+                .client
+                .unless_in_outage(deadline, self.acquire(&holder))
+                .await;
             self.warn_if_nested(&result, || self.is_held_here(&holder));
             pending.end(&result);
-            result.inspect(|lock| lock.keep_at_least(self.minimum))
+            let mut lock = result?;
+            lock.keep_at_least(self.minimum);
+            Ok(lock)
         })
     }
 }

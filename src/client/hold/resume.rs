@@ -10,7 +10,8 @@ use fencepost_proto::v1::{self, resume_response::Outcome};
 use tokio::runtime::Handle;
 
 use super::error::{ClaimError, unclaimed};
-use super::{HeldLock, PendingHold, start};
+use super::queue::{claim, keep};
+use super::{HeldLock, PendingHold};
 use crate::api::Client;
 use crate::api::convert::DecodeError;
 use crate::api::ticket::Ticket;
@@ -30,7 +31,7 @@ pub struct Resume {
     client: Client,
     ticket: String,
     ttl: Ttl,
-    minimum: Minimum,
+    pub(super) minimum: Minimum,
 }
 
 /// Why a [`Resume`] did not result in a lock, or why a ticket was not [renewed](Client::renew_ticket).
@@ -191,20 +192,26 @@ impl Resume {
         self
     }
 
+    /// Allows an awaited hold to have a minimum; see [`Hold::release_on_mark_failed`](super::Hold::release_on_mark_failed).
+    pub fn release_on_mark_failed(mut self) -> Self {
+        self.minimum.release_on_mark_failed = true;
+        self
+    }
+
     /// Replaces the timeout of the client for this hold; see [`Hold::timeout`](super::Hold::timeout).
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.client.set_timeout(timeout);
         self
     }
 
-    async fn run(self) -> Result<HeldLock, ResumeError> {
+    async fn acquire(self) -> Result<HeldLock, ResumeError> {
         self.minimum.validate("resume")?;
         let ticket = Ticket::from_argument("resume", &self.ticket)?;
         let pending = PendingHold::new(&self.client, &ticket.sequencer.resource, || {
             self.client.now()
         });
-        let result = self.hold(&ticket).await;
-        match &result {
+        let mut result = self.hold(&ticket).await;
+        match &mut result {
             Ok(lock) => {
                 pending.acquired(lock);
                 lock.keep_at_least(self.minimum);
@@ -229,7 +236,7 @@ impl Resume {
         if matches!(&granted, Err(ResumeError::Failed(error)) if error.can_have_had_effect()) {
             client.withdraw_in_background(request, &Handle::current());
         }
-        let outage = match start(client, granted?).await {
+        let outage = match claim(client, keep(client, granted?)).await {
             Ok(lock) => return Ok(lock),
             Err(ClaimError::Lost(lost)) => match lost.reason {
                 LossReason::Ended(how) => return Err(ResumeError::refused(resource, Some(how))),
@@ -310,7 +317,7 @@ impl IntoFuture for Resume {
     /// Dropping the future cancels the request. If the cluster has already granted it, the ticket is used up, and the client
     /// releases the lock.
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
+        Box::pin(self.acquire())
     }
 }
 

@@ -17,10 +17,10 @@ use fencepost_core::resource::{Holder, ResourceName};
 use tokio::sync::oneshot;
 use tracing::warn;
 
-use super::outage::unless_in_outage;
+use super::queue::claim;
 use super::reads::{list_all, retry_until, slot_number};
 use super::slot_watch::SlotWatch;
-use super::{HeldLock, Hold, HoldError, claim};
+use super::{HeldLock, Hold, HoldError};
 use crate::api::Client;
 use crate::base::clock::BootInstant;
 use crate::base::cursor::Cursor;
@@ -66,7 +66,7 @@ type ExcessSlotHandler = Arc<dyn Fn(&ResourceName) + Send + Sync>;
 #[must_use = "a hold does nothing unless awaited"]
 pub struct HoldSlot {
     /// Has the name of the semaphore as its resource.
-    hold: Hold,
+    pub(super) hold: Hold,
     slots: u32,
     on_excess_slot: Option<ExcessSlotHandler>,
 }
@@ -127,6 +127,12 @@ impl HoldSlot {
         self
     }
 
+    /// Allows an awaited hold to have a minimum; see [`Hold::release_on_mark_failed`].
+    pub fn release_on_mark_failed(mut self) -> Self {
+        self.hold = self.hold.release_on_mark_failed();
+        self
+    }
+
     /// Replaces the timeout of the client for this hold; see [`Hold::timeout`].
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.hold = self.hold.timeout(timeout);
@@ -182,12 +188,17 @@ impl IntoFuture for HoldSlot {
             self.hold.begin_if_scheduled();
             let search = SlotSearch::new(self.clone(), self.hold.prepare()?);
             let pending = self.hold.begin();
-            let result = unless_in_outage(search.client(), search.deadline, search.run()).await;
+            let result = search
+                .client()
+                .unless_in_outage(search.deadline, search.run())
+                .await;
             let is_held_here = |slot| search.hold(slot).is_held_here(&search.holder);
             self.hold
                 .warn_if_nested(&result, || (0..self.slots).all(is_held_here));
             pending.end(&result);
-            result.inspect(|lock| lock.keep_at_least(self.hold.minimum))
+            let mut lock = result?;
+            lock.keep_at_least(self.hold.minimum);
+            Ok(lock)
         })
     }
 }

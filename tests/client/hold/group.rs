@@ -63,7 +63,12 @@ async fn the_resources_after_a_refusal_are_given_back_unnoticed_before_the_wait(
         let (sender, events) = std::sync::mpsc::channel();
         let options = Options::default().listener(move |event| drop(sender.send(event)));
         let client = client_with(options, ManualClock::new(), &node);
-        let hold = tokio::spawn(hold_four(&client).at_least(Ttl::default()).into_future());
+        let hold = tokio::spawn(
+            hold_four(&client)
+                .at_least(Ttl::default())
+                .keep_after_failure()
+                .into_future(),
+        );
         wait_until("the release arrives", || node.count("release") > 0).await;
         client.inspect(&"a".parse().unwrap()).await.unwrap();
         assert_eq!(requested(&node), "Abcd");

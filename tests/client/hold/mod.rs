@@ -10,6 +10,7 @@ mod names;
 mod owners;
 mod release;
 mod renewer;
+mod run;
 mod shared_lock;
 mod shortest_ttl;
 mod slot_watch;

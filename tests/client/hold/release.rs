@@ -195,3 +195,22 @@ async fn a_grant_whose_response_was_lost_is_released() {
     in_time(client.finish()).await;
     assert_eq!((node.count("withdraw"), node.count("release")), (1, 1));
 }
+
+#[tokio::test]
+async fn a_lock_that_is_left_to_expire_is_neither_renewed_nor_released() {
+    let node = FakeNode::start(|_, _| Action::Answer).await;
+    let clock = ManualClock::new();
+    let client = client_on(clock.clone(), &node);
+    let (left, _other) = (
+        hold(&client, "left", 30_000).await,
+        hold(&client, "other", 30_000).await,
+    );
+    assert_eq!(left.let_expire().lease, Duration::from_secs(30));
+    clock.advance(Duration::from_secs(10));
+    wait_until("the other lock is renewed", || node.count("renew") > 0).await;
+    in_time(client.finish()).await;
+    assert_eq!(
+        (node.renews()[0].items.len(), node.count("release")),
+        (1, 0)
+    );
+}

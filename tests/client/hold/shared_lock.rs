@@ -52,7 +52,9 @@ async fn a_refusal_names_the_earliest_slot_even_if_its_lease_has_run_out() {
 #[tokio::test]
 async fn a_dropped_waiter_releases_its_grant_without_a_minimum_hold() {
     let node = FakeNode::start(|_, _| Action::Answer).await;
-    let hold = behind_a_worker(&client(&node), &node).at_least(Ttl::default());
+    let hold = behind_a_worker(&client(&node), &node)
+        .at_least(Ttl::default())
+        .keep_after_failure();
     let waiter = tokio::spawn(hold.into_future());
     wait_until("the caller watches", || node.count("watch") > 0).await;
     waiter.abort();

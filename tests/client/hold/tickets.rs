@@ -284,7 +284,12 @@ async fn a_minimum_hold_and_several_resources_stay_where_they_are() {
     let clock = ManualClock::new();
     let client = client_on(clock.clone(), &node);
     let minimum = Ttl::from_ms(1_000).unwrap();
-    let mut single = client.resume(TICKET).at_least(minimum).await.unwrap();
+    let mut single = client
+        .resume(TICKET)
+        .at_least(minimum)
+        .release_on_mark_failed()
+        .await
+        .unwrap();
     let several = client.hold_all(&["a".parse().unwrap(), "b".parse().unwrap()]);
     let mut several = several.await.unwrap().into_locks();
     for lock in [&mut single, &mut several[0]] {

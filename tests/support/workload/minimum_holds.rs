@@ -27,7 +27,8 @@ pub async fn run(mut holder: LibraryClient, client: Client, state: RunState) {
         // With a new name, the request waits for the rest of the last minimum hold.
         let name = format!("library-{}-{round}", holder.id).parse().unwrap();
         let hold = client.hold(&resource).take_over(&name).ttl(minimum);
-        let Ok(held) = hold.at_least(minimum).wait(MINIMUM).await else {
+        let hold = hold.at_least(minimum).release_on_mark_failed();
+        let Ok(held) = hold.wait(MINIMUM).await else {
             continue;
         };
         let work = holder.rng.millis(0, 900);

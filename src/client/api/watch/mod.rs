@@ -2,6 +2,7 @@
 
 mod convert;
 mod event;
+mod follower;
 mod stream;
 mod wait_until_free;
 
@@ -18,6 +19,7 @@ use crate::base::error::Error;
 
 pub(crate) use convert::event_batch;
 pub use event::{Change, EventBatch, WatchEvent, WatchOptions};
+pub use follower::{Follower, Update};
 pub(crate) use stream::{PROGRESS_INTERVAL, SILENCE_TIMEOUT};
 
 /// A stream of events; see [`Client::watch`].
@@ -82,6 +84,7 @@ impl Watch {
     ///
     /// After an error that [may be retried](Error::may_retry), the watch keeps its position, and the next call
     /// continues after a backoff. This error means that no node could serve the watch within the timeout of a call.
+    /// While the nodes are at their limit of watches, the backoff doubles up to a minute.
     /// After any other error the watch has ended, and this returns `None`.
     ///
     /// If most nodes, including an endpoint, still refuse a TLS connection at the end of that timeout, or the client

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fencepost_proto::failure::Reason;
 use fencepost_proto::v1::{self, WatchResponse, issuer_client::IssuerClient, watch_request};
 use tokio::time::timeout;
 use tonic::Streaming;
@@ -42,6 +43,10 @@ pub(super) struct Watcher {
     short_lived: u32,
     /// The number of failed rounds, short-lived streams and returned errors since a stream has lasted.
     failures: u32,
+    /// The number of rounds in which a limit has refused the watch, since a stream has lasted.
+    refused_rounds: u32,
+    /// The delay before the next round, if a limit has refused the watch in this one.
+    limit_delay: Option<Duration>,
     /// The last call has returned an error.
     has_failed: bool,
     /// The attempts to open the next stream. They start over with each message.
@@ -69,6 +74,8 @@ impl Watcher {
             open: None,
             short_lived: 0,
             failures: 0,
+            refused_rounds: 0,
+            limit_delay: None,
             has_failed: false,
             attempts,
         }
@@ -77,8 +84,9 @@ impl Watcher {
     /// Returns the next batch. Progress reports without a new cursor are skipped, except for the first.
     pub(super) async fn next(&mut self) -> Result<EventBatch, Error> {
         if self.has_failed {
-            // Some errors come at once, such as that of a node with too many watches.
-            tokio::time::sleep(backoff::RETRY_DELAY + self.count_failure()).await;
+            // Some errors come at once.
+            let delay = self.count_failure() + self.limit_delay.take().unwrap_or_default();
+            tokio::time::sleep(backoff::RETRY_DELAY + delay).await;
             self.attempts = new_attempts(&self.state);
         }
         let result = self.next_batch().await;
@@ -167,7 +175,7 @@ impl Watcher {
     /// requests.
     async fn delay_after_short_stream(&mut self, since: BootInstant, now: BootInstant) {
         if now.since(since) >= SHORT_LIVED {
-            (self.short_lived, self.failures) = (0, 0);
+            (self.short_lived, self.failures, self.refused_rounds) = (0, 0, 0);
             return;
         }
         let fraction = self.state.rng.fraction();
@@ -194,7 +202,7 @@ impl Watcher {
                 return Err(self.state.bad_answer(&self.attempts, detail));
             }
         }
-        self.attempts = new_attempts(&self.state);
+        (self.attempts, self.limit_delay) = (new_attempts(&self.state), None);
         self.cursor = Some(batch.cursor);
         let is_new = !self.has_started || !batch.events.is_empty() || before != self.cursor;
         self.has_started = true;
@@ -202,6 +210,12 @@ impl Watcher {
     }
 
     fn record_failure(&mut self, address: Address, error: AttemptError) -> Result<(), Error> {
+        let is_limit = matches!(error.cause, Cause::NodeError { reason, .. } if reason == Reason::Limit.name());
+        if is_limit && self.limit_delay.is_none() {
+            let fraction = self.state.rng.fraction();
+            self.limit_delay = Some(backoff::watch_limit_delay(self.refused_rounds, fraction));
+            self.refused_rounds = self.refused_rounds.saturating_add(1);
+        }
         match self.attempts.record_failure(address, error) {
             Some(kind) => Err(self.state.error(&self.attempts, kind)),
             None => {
@@ -227,8 +241,13 @@ impl Watcher {
             let tried = self.attempts.round.tried();
             let next = self.state.view().router.next_any(tried, now);
             let Some(address) = next else {
-                let delay = self.count_failure().min(self.attempts.remaining(now));
-                tokio::time::sleep(delay).await;
+                let remaining = self.attempts.remaining(now);
+                if self.limit_delay.is_some_and(|delay| delay >= remaining) {
+                    // The caller should know that it gets no events. Its next call waits.
+                    return Err(self.state.timeout_error(&self.attempts));
+                }
+                let delay = self.count_failure() + self.limit_delay.take().unwrap_or_default();
+                tokio::time::sleep(delay.min(remaining)).await;
                 self.state.back_off(&mut self.attempts).await?;
                 continue;
             };

@@ -12,7 +12,6 @@ use crate::api::Client;
 use crate::base::error::Error;
 use crate::base::loss_reason::LossReason;
 use crate::base::outcome::LiveGrant;
-use crate::hold::outage::unless_in_outage;
 use crate::hold::reads::retry_until;
 use crate::hold::{HeldLock, HoldError};
 use crate::leases::cleanup::BRIEF_WAIT;
@@ -27,7 +26,10 @@ impl SideRequest {
     /// Returns the lock once its holder may work. Its events and its minimum hold begin only then.
     pub(super) async fn run(&self) -> Result<HeldLock, HoldError> {
         let pending = self.hold.begin();
-        let mut result = unless_in_outage(self.client(), self.deadline, self.acquire()).await;
+        let mut result = self
+            .client()
+            .unless_in_outage(self.deadline, self.acquire())
+            .await;
         if let Err(
             HoldError::HeldByOther { resource, .. } | HoldError::LeftQueue { resource, .. },
         ) = &mut result

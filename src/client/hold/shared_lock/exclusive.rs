@@ -103,6 +103,12 @@ impl HeldExclusive {
         self.lock.release().await
     }
 
+    /// As [`into_parts`](Self::into_parts), but borrows the lock.
+    #[doc(hidden)]
+    pub fn as_lock(&self) -> &HeldLock {
+        &self.lock
+    }
+
     /// Returns the lock of `NAME/exclusive`, whose own sequencer fences no shared holder, and all sequencers. This is for
     /// the `fencepost` command, and is not a stable interface.
     #[doc(hidden)]

@@ -32,7 +32,7 @@ pub struct HoldShared(Hold);
 /// A request to hold a shared lock alone; see [`Client::hold_exclusive`]. Await it.
 #[derive(Debug, Clone)]
 #[must_use = "a hold does nothing unless awaited"]
-pub struct HoldExclusive(Hold);
+pub struct HoldExclusive(pub(super) Hold);
 
 impl Client {
     /// Holds the shared lock `name` (at most 149 characters) together with up to 255 others, but never together with
@@ -115,6 +115,11 @@ impl HoldExclusive {
     /// Keeps the minimum hold after a failure too; see [`Hold::keep_after_failure`].
     pub fn keep_after_failure(self) -> Self {
         Self(self.0.keep_after_failure())
+    }
+
+    /// Allows an awaited hold to have a minimum; see [`Hold::release_on_mark_failed`].
+    pub fn release_on_mark_failed(self) -> Self {
+        Self(self.0.release_on_mark_failed())
     }
 
     /// Replaces the timeout of the client for this hold; see [`Hold::timeout`].

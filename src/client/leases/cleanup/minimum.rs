@@ -14,15 +14,31 @@ use crate::base::error::Error;
 pub(crate) struct Minimum {
     pub(crate) at_least: Option<Ttl>,
     pub(crate) keep_after_failure: bool,
+    pub(crate) release_on_mark_failed: bool,
+    /// The library runs the work as a closure, and so sees a failure by itself.
+    pub(crate) sees_result: bool,
 }
 
 impl Minimum {
     pub(crate) fn validate(self, operation: &'static str) -> Result<(), Error> {
-        if self.keep_after_failure && self.at_least.is_none() {
-            let limit = "it needs a minimum hold, so also set at_least".to_owned();
-            return Err(Error::invalid(operation, "keep_after_failure", limit));
-        }
-        Ok(())
+        const NO_MINIMUM: &str = "it needs a minimum hold, so also set at_least";
+        let options = (self.keep_after_failure, self.release_on_mark_failed);
+        let (field, limit) = match (self.at_least, options) {
+            (_, (true, true)) => (
+                "release_on_mark_failed",
+                "it contradicts keep_after_failure, so set only one of them",
+            ),
+            (None, (true, _)) => ("keep_after_failure", NO_MINIMUM),
+            (None, (_, true)) => ("release_on_mark_failed", NO_MINIMUM),
+            (Some(_), (false, false)) if !self.sees_result => (
+                "at_least",
+                "an awaited hold cannot see that its work has failed, so a retry would be skipped. Pass the work to \
+                 `run` as a closure. Or add `release_on_mark_failed` and call `mark_failed` after a failure, or add \
+                 `keep_after_failure`",
+            ),
+            _ => return Ok(()),
+        };
+        Err(Error::invalid(operation, field, limit.to_owned()))
     }
 
     /// Raises `ttl` to the minimum, so that the lock stays held after a crash.
@@ -65,15 +81,14 @@ impl MinimumHolds {
         }
     }
 
-    /// Ends the minimum hold of a grant whose work has failed, unless the hold has asked to keep it.
-    pub(crate) fn end_after_failure(&self, token: TokenValue) {
+    /// Ends the minimum hold of a grant whose work has failed, unless the hold has asked to keep it. Returns whether
+    /// this call has ended it.
+    pub(crate) fn end_after_failure(&self, token: TokenValue) -> bool {
         let by_token = &mut self.ends().by_token;
-        if by_token
+        let is_kept = by_token
             .get(&token)
-            .is_some_and(|end| !end.keep_after_failure)
-        {
-            by_token.remove(&token);
-        }
+            .is_none_or(|end| end.keep_after_failure);
+        !is_kept && by_token.remove(&token).is_some()
     }
 
     /// Records that the holder has given its lock up. The client also ends a hold whose lease has expired under its work.

@@ -7,34 +7,37 @@ use std::{
     collections::{BTreeMap, HashMap},
     env,
     fmt::Display,
-    io,
+    future::pending,
+    io, slice,
     sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
 };
 
 use fencepost::{
-    Client, DetachError, Error, ErrorKind, Event, HeldLock, Hold, HoldAll, HoldError,
-    HoldExclusive, HoldShared, HoldSlot, LockLost, LossReason, NotAcquiredReason, Options, Resume,
-    ResumeError,
-    grant::{EndedHow, LeftHow, Ttl},
-    resource::ResourceName,
-    sequencer::Sequencer,
+    Client, DetachError, Error, ErrorKind, Event, HeldExclusive, HeldLock, HeldLocks, Hold,
+    HoldAll, HoldError, HoldShared, HoldSlot, LockLost, LossReason, NotAcquiredReason, Options,
+    ResumeError, RunError, grant::Ttl, resource::ResourceName, sequencer::Sequencer,
 };
 use futures_util::{
-    StreamExt as _, TryStreamExt as _,
-    future::{join_all, select_all, try_join_all},
+    FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _,
+    future::{BoxFuture, select_all, try_join_all},
     stream::{self, FuturesUnordered},
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::{
-    sync::mpsc::{self, UnboundedReceiver},
-    task::JoinSet,
+    runtime::Handle,
+    sync::{
+        mpsc::{self, UnboundedReceiver, UnboundedSender},
+        oneshot,
+    },
+    task::{JoinHandle, JoinSet, block_in_place},
 };
 
 /// The gRPC status codes.
 const PERMISSION_DENIED: u8 = 7;
+const RESOURCE_EXHAUSTED: u8 = 8;
 const UNIMPLEMENTED: u8 = 12;
 
 #[derive(Default, Deserialize)]
@@ -50,6 +53,8 @@ struct Command {
     wait_ms: u64,
     at_least_ms: Option<u64>,
     keep_after_failure: bool,
+    release_on_mark_failed: bool,
+    handle: bool,
     failed: bool,
     timeout_ms: Option<u64>,
     owner: Option<String>,
@@ -158,76 +163,345 @@ async fn execute(client: Client, command: Command, ops: UnboundedReceiver<Comman
 }
 
 /// Returns the last event of the hold.
-async fn hold(client: &Client, command: &Command, mut ops: UnboundedReceiver<Command>) -> Outcome {
-    let cancelled = json!({"event": "cancelled"});
-    let mut locks = tokio::select! {
-        locks = acquire(client, command) => locks?,
-        op = ops.recv() => return op.map(|_| cancelled).ok_or_else(closed),
-    };
-    let mut losses: FuturesUnordered<_> = locks.iter().map(HeldLock::lost).collect();
-    let (mut notices, mut has_ended) = (FuturesUnordered::new(), false);
-    loop {
-        let op = tokio::select! {
-            op = ops.recv() => op,
-            Some(_) = notices.next() => {
-                print(&command.id, json!({"event": "running_out"}));
-                continue;
+async fn hold(client: &Client, command: &Command, ops: UnboundedReceiver<Command>) -> Outcome {
+    let ttl = Ttl::from_ms(command.ttl_ms).map_err(|error| invalid("ttl", error))?;
+    refuse_missing_options(command)?;
+    let wait = Duration::from_millis(command.wait_ms);
+    let minimum = command.at_least_ms.map(Ttl::from_ms).transpose();
+    let minimum = minimum.map_err(|error| invalid("at_least", error))?;
+    let timeout = command.timeout_ms.map(Duration::from_millis);
+    let owner = command.owner.as_deref().into_iter();
+
+    // Each kind of hold has these methods, but no trait has them.
+    macro_rules! with_options {
+        ($hold:expr) => {{
+            let mut hold = $hold.ttl(ttl);
+            hold = minimum.into_iter().fold(hold, |hold, it| hold.at_least(it));
+            hold = timeout.into_iter().fold(hold, |hold, it| hold.timeout(it));
+            if command.keep_after_failure {
+                hold = hold.keep_after_failure();
             }
-            Some(loss) = losses.next() => {
-                print(&command.id, lost(&loss));
-                if command.op == "hold_all" {
-                    losses.clear();
-                }
-                continue;
+            if command.release_on_mark_failed {
+                hold = hold.release_on_mark_failed();
+            }
+            hold
+        }};
+    }
+    macro_rules! start {
+        ($hold:expr, $not_held:expr) => {
+            if minimum.is_some() && !command.handle {
+                let (work, control) = Work::new(&command.id);
+                let job = $hold.run(async |held| work.run(held.announce(), held.locks()).await);
+                let job = job.map(|result| end_of_job(result, $not_held));
+                control.follow(tokio::spawn(job), ops).await
+            } else {
+                let held = $hold
+                    .into_future()
+                    .map_ok(|held| (held.announce(), held.into_locks()));
+                hold_handle(command, held.map_err($not_held).boxed(), ops).await
             }
         };
-        let loss = locks.iter().find_map(|lock| lock.check().err());
-        let ok = loss.is_none();
-        let (keep_ms, notice_ms) = op.as_ref().map_or((0, 0), |op| (op.keep_ms, op.notice_ms));
-        match op.as_ref().map(|op| op.op.as_str()) {
-            Some("detach") => {
-                let (Ok(event) | Err(event)) = detach(&mut locks[0], keep_ms).await;
-                // The library reports the end of a hold like a loss.
-                if ok && event["kind"] != "lost" && locks[0].check().is_err() {
-                    has_ended = true;
-                    losses.clear();
-                }
-                print(&command.id, event);
-            }
-            Some("check") => {
-                let remaining = locks.iter().map(|lock| lock.remaining().as_millis()).min();
-                let checked = json!({"event": "checked", "ok": ok, "remaining_ms": remaining});
-                print(&command.id, checked);
-            }
-            Some("running_out") => {
-                let notice = Duration::from_millis(notice_ms);
-                let each = locks.iter().map(|lock| Box::pin(lock.running_out(notice)));
-                notices.push(select_all(each));
-                print(&command.id, json!({"event": "watching"}));
-            }
-            Some("release") => {
-                if op.is_some_and(|op| op.failed) {
-                    locks.iter().for_each(HeldLock::mark_failed);
-                }
-                // A release that has failed continues in the background.
-                let results = join_all(locks.into_iter().map(HeldLock::release)).await;
-                let reason = results
-                    .iter()
-                    .find_map(|result| loss_in(result.as_ref().err()?));
-                return Ok(
-                    json!({"event": "released", "lost": reason.is_some(), "reason": reason}),
-                );
-            }
-            Some("cancel") => return Ok(cancelled),
-            Some(op) => panic!("unknown op {op}"),
-            None if has_ended => return Ok(json!({"event": "released", "lost": false})),
-            None => {
-                drop(locks);
-                let loss = losses.next().await.or(loss);
-                return Ok(lost(&loss.expect("a dropped lock is lost")));
+    }
+    match command.op.as_str() {
+        "hold_many" => hold_handle(command, hold_many(client, command, ttl).boxed(), ops).await,
+        "resume" => start!(with_options!(client.resume(&command.ticket)), not_resumed),
+        "hold_all" => {
+            let resources = command.resources.iter().map(|resource| parse(resource));
+            let hold = with_options!(client.hold_all(&resources.collect::<Outcome<Vec<_>>>()?));
+            start!(owner.fold(hold, HoldAll::owner).wait(wait), not_held)
+        }
+        "hold_shared" => {
+            let hold = client.hold_shared(&parse(&command.resource)?);
+            let hold = timeout.into_iter().fold(hold, HoldShared::timeout);
+            let held = hold.ttl(ttl).wait(wait).into_future();
+            let held = held.map_ok(|lock| (lock.announce(), vec![lock]));
+            hold_handle(command, held.map_err(lost_or_not_held).boxed(), ops).await
+        }
+        "hold_exclusive" => {
+            let hold = with_options!(client.hold_exclusive(&parse(&command.resource)?));
+            start!(hold.wait(wait), lost_or_not_held)
+        }
+        "hold_slot" => {
+            let hold = with_options!(client.hold_slot(&parse(&command.resource)?, command.slots));
+            start!(owner.fold(hold, HoldSlot::owner).wait(wait), not_held)
+        }
+        op => {
+            let hold = with_options!(client.hold(&parse(&command.resource)?));
+            let hold = owner.fold(hold, Hold::owner);
+            match op {
+                "elect" => start!(hold.until_held(), failed),
+                _ => start!(hold.wait(wait), not_held),
             }
         }
     }
+}
+
+/// What a hold returns. [`HeldLocks`] has the other methods by itself.
+trait Announce {
+    /// The event for the start of the work.
+    fn announce(&self) -> Value;
+}
+
+trait OneLock {
+    fn locks(&self) -> &[HeldLock];
+    fn into_locks(self) -> Vec<HeldLock>;
+}
+
+impl Announce for HeldLock {
+    fn announce(&self) -> Value {
+        json!({
+            "event": "held",
+            "resource": self.resource().as_str(),
+            "token": self.token().value().to_string(),
+            "holder": self.holder().as_str(),
+            "headers": BTreeMap::from(self.sequencer().to_headers()),
+        })
+    }
+}
+
+impl Announce for HeldLocks {
+    fn announce(&self) -> Value {
+        held_all(self.locks().iter().map(HeldLock::sequencer))
+    }
+}
+
+impl Announce for HeldExclusive {
+    fn announce(&self) -> Value {
+        held_all(self.sequencers())
+    }
+}
+
+impl OneLock for HeldLock {
+    fn locks(&self) -> &[HeldLock] {
+        slice::from_ref(self)
+    }
+
+    fn into_locks(self) -> Vec<HeldLock> {
+        vec![self]
+    }
+}
+
+impl OneLock for HeldExclusive {
+    fn locks(&self) -> &[HeldLock] {
+        self.as_lock().locks()
+    }
+
+    fn into_locks(self) -> Vec<HeldLock> {
+        vec![self.into_parts().0]
+    }
+}
+
+/// Reports on the locks of a hold while its work runs.
+struct Observer<'a> {
+    id: &'a str,
+    losses: FuturesUnordered<BoxFuture<'static, LockLost>>,
+    /// Whether the first loss stands for all.
+    is_group: bool,
+    notices: FuturesUnordered<BoxFuture<'static, ()>>,
+}
+
+impl<'a> Observer<'a> {
+    fn start(id: &'a str, announcement: Value, locks: &[HeldLock]) -> Self {
+        let is_group = announcement["event"] == "held_all";
+        print(id, announcement);
+        Self {
+            id,
+            losses: locks.iter().map(|lock| lock.lost().boxed()).collect(),
+            is_group,
+            notices: FuturesUnordered::new(),
+        }
+    }
+
+    /// Answers the commands that only read, and returns the next other one.
+    async fn next(
+        &mut self,
+        locks: &[HeldLock],
+        ops: &mut UnboundedReceiver<Command>,
+    ) -> Option<Command> {
+        loop {
+            let op = tokio::select! {
+                op = ops.recv() => op?,
+                Some(()) = self.notices.next() => {
+                    print(self.id, json!({"event": "running_out"}));
+                    continue;
+                }
+                Some(loss) = self.losses.next() => {
+                    print(self.id, lost(&loss));
+                    if self.is_group {
+                        self.losses.clear();
+                    }
+                    continue;
+                }
+            };
+            match op.op.as_str() {
+                "check" => {
+                    let ok = loss_of(locks).is_none();
+                    let remaining = locks.iter().map(|lock| lock.remaining().as_millis()).min();
+                    let checked = json!({"event": "checked", "ok": ok, "remaining_ms": remaining});
+                    print(self.id, checked);
+                }
+                "running_out" => {
+                    let notice = Duration::from_millis(op.notice_ms);
+                    let each = locks.iter().map(|lock| Box::pin(lock.running_out(notice)));
+                    self.notices.push(select_all(each).map(drop).boxed());
+                    print(self.id, json!({"event": "watching"}));
+                }
+                _ => return Some(op),
+            }
+        }
+    }
+}
+
+/// Returns the last event of an awaited hold.
+async fn hold_handle(
+    command: &Command,
+    acquisition: BoxFuture<'_, Outcome<(Value, Vec<HeldLock>)>>,
+    mut ops: UnboundedReceiver<Command>,
+) -> Outcome {
+    let (announcement, mut locks) = tokio::select! {
+        held = acquisition => held?,
+        op = ops.recv() => return op.map(|_| cancelled()).ok_or_else(closed),
+    };
+    let mut observer = Observer::start(&command.id, announcement, &locks);
+    let mut has_ended = false;
+    while let Some(op) = observer.next(&locks, &mut ops).await {
+        match op.op.as_str() {
+            "detach" => {
+                let was_held = loss_of(&locks).is_none();
+                let (Ok(event) | Err(event)) = detach(&mut locks[0], op.keep_ms).await;
+                // The library reports the end of a hold like a loss.
+                if was_held && event["kind"] != "lost" && locks[0].check().is_err() {
+                    has_ended = true;
+                    observer.losses.clear();
+                }
+                print(&command.id, event);
+            }
+            "release" => {
+                let held = HeldLocks::from_locks(locks);
+                if op.failed {
+                    held.mark_failed();
+                }
+                // A release that has failed continues in the background.
+                return Ok(released(
+                    held.release().await.err().as_ref().and_then(loss_in),
+                ));
+            }
+            "cancel" => return Ok(cancelled()),
+            op => panic!("unknown op {op}"),
+        }
+    }
+    if has_ended {
+        return Ok(released(None));
+    }
+    let loss = loss_of(&locks);
+    drop(HeldLocks::from_locks(locks));
+    let loss = observer.losses.next().await.or(loss);
+    Ok(lost(&loss.expect("a dropped lock is lost")))
+}
+
+/// The closure of a hold.
+struct Work {
+    id: String,
+    ops: UnboundedReceiver<Command>,
+    /// Gets the end of the first lock, when the work starts.
+    started: oneshot::Sender<BoxFuture<'static, LockLost>>,
+}
+
+/// The other end of a [`Work`].
+struct Control {
+    ops: UnboundedSender<Command>,
+    started: oneshot::Receiver<BoxFuture<'static, LockLost>>,
+}
+
+/// The error of a [`Work`], with the loss that it has seen.
+struct WorkFailed(Option<LockLost>);
+
+impl Work {
+    fn new(id: &str) -> (Self, Control) {
+        let ((sender, ops), (started, has_started)) =
+            (mpsc::unbounded_channel(), oneshot::channel());
+        let id = id.to_owned();
+        let control = Control {
+            ops: sender,
+            started: has_started,
+        };
+        (Self { id, ops, started }, control)
+    }
+
+    /// The library drops the work at a loss, but the suite needs work that is slow to stop. So this does not yield.
+    async fn run(mut self, announcement: Value, locks: &[HeldLock]) -> Result<(), WorkFailed> {
+        let _ = self.started.send(locks[0].lost().boxed());
+        let mut observer = Observer::start(&self.id, announcement, locks);
+        let mut next = || Handle::current().block_on(observer.next(locks, &mut self.ops));
+        while let Some(op) = block_in_place(&mut next) {
+            match op.op.as_str() {
+                "detach" => print(
+                    &self.id,
+                    invalid("lease", "a closure only borrows its lock"),
+                ),
+                "release" if op.failed => return Err(WorkFailed(loss_of(locks))),
+                "release" => return Ok(()),
+                op => panic!("unknown op {op}"),
+            }
+        }
+        pending().await
+    }
+}
+
+impl Control {
+    /// Passes `ops` on to the work of `job`, and returns the last event.
+    async fn follow(
+        mut self,
+        mut job: JoinHandle<Outcome>,
+        mut ops: UnboundedReceiver<Command>,
+    ) -> Outcome {
+        let cancel = loop {
+            let op = tokio::select! {
+                outcome = &mut job => return outcome.unwrap(),
+                op = ops.recv() => op,
+            };
+            match op {
+                Some(op) if op.op != "cancel" => {
+                    let is_last = op.op == "release";
+                    let _ = self.ops.send(op);
+                    if is_last {
+                        return job.await.unwrap();
+                    }
+                }
+                cancel => break cancel,
+            }
+        };
+        job.abort();
+        drop(self.ops);
+        let _ = job.await;
+        match (cancel, self.started.try_recv()) {
+            (Some(_), _) => Ok(cancelled()),
+            (None, Ok(end)) => Ok(lost(&end.await)),
+            (None, Err(_)) => Err(closed()),
+        }
+    }
+}
+
+fn end_of_job<A>(result: Result<(), RunError<WorkFailed, A>>, not_held: fn(A) -> Value) -> Outcome {
+    let loss = match result {
+        Ok(()) => None,
+        Err(RunError::NotAcquired(error)) => return Err(not_held(error)),
+        Err(RunError::Lost(loss)) => Some(loss),
+        Err(RunError::Work(WorkFailed(loss))) => loss,
+    };
+    Ok(released(loss.map(|loss| name_of(loss.reason()))))
+}
+
+fn loss_of(locks: &[HeldLock]) -> Option<LockLost> {
+    locks.iter().find_map(|lock| lock.check().err())
+}
+
+fn released(reason: Option<&str>) -> Value {
+    json!({"event": "released", "lost": reason.is_some(), "reason": reason})
+}
+
+fn cancelled() -> Value {
+    json!({"event": "cancelled"})
 }
 
 fn lost(loss: &LockLost) -> Value {
@@ -251,11 +525,6 @@ fn loss_in(error: &Error) -> Option<&'static str> {
     }
 }
 
-/// Applies an option without a value if `is_set`.
-fn with_flag<H>(hold: H, is_set: bool, option: fn(H) -> H) -> H {
-    if is_set { option(hold) } else { hold }
-}
-
 /// Refuses the options that the library does not have for this kind of hold.
 fn refuse_missing_options(command: &Command) -> Outcome<()> {
     match command.op.as_str() {
@@ -270,100 +539,24 @@ fn refuse_missing_options(command: &Command) -> Outcome<()> {
     }
 }
 
-async fn acquire(client: &Client, command: &Command) -> Outcome<Vec<HeldLock>> {
-    let ttl = Ttl::from_ms(command.ttl_ms).map_err(|error| invalid("ttl", error))?;
-    if command.op == "hold_many" {
-        return hold_many(client, command, ttl).await;
-    }
-    refuse_missing_options(command)?;
-    let wait = Duration::from_millis(command.wait_ms);
-    let minimum = command.at_least_ms.map(Ttl::from_ms).transpose();
-    let minimum = minimum.map_err(|error| invalid("at_least", error))?;
-    let timeout = command.timeout_ms.map(Duration::from_millis);
-    let (owner, keeps) = (command.owner.as_deref(), command.keep_after_failure);
-    if command.op == "hold_all" {
-        let resources = command.resources.iter().map(|resource| parse(resource));
-        let hold = client.hold_all(&resources.collect::<Outcome<Vec<_>>>()?);
-        let hold = minimum.into_iter().fold(hold, HoldAll::at_least);
-        let hold = with_flag(hold, keeps, HoldAll::keep_after_failure);
-        let hold = timeout.into_iter().fold(hold, HoldAll::timeout);
-        let hold = owner.into_iter().fold(hold, HoldAll::owner);
-        let held = hold.ttl(ttl).wait(wait).await.map_err(not_held)?;
-        print_held_all(&command.id, held.locks().iter().map(HeldLock::sequencer));
-        return Ok(held.into_locks());
-    }
-    let lock = match command.op.as_str() {
-        "resume" => {
-            let hold = client.resume(&command.ticket).ttl(ttl);
-            let hold = minimum.into_iter().fold(hold, Resume::at_least);
-            let hold = with_flag(hold, keeps, Resume::keep_after_failure);
-            let hold = timeout.into_iter().fold(hold, Resume::timeout);
-            hold.await.map_err(not_resumed)?
-        }
-        "hold_shared" => {
-            let hold = client.hold_shared(&parse(&command.resource)?);
-            let hold = timeout.into_iter().fold(hold, HoldShared::timeout);
-            hold.ttl(ttl).wait(wait).await.map_err(lost_or_not_held)?
-        }
-        "hold_exclusive" => {
-            let hold = client.hold_exclusive(&parse(&command.resource)?);
-            let hold = minimum.into_iter().fold(hold, HoldExclusive::at_least);
-            let hold = with_flag(hold, keeps, HoldExclusive::keep_after_failure);
-            let hold = timeout.into_iter().fold(hold, HoldExclusive::timeout);
-            let held = hold.ttl(ttl).wait(wait).await.map_err(lost_or_not_held)?;
-            print_held_all(&command.id, held.sequencers());
-            return Ok(vec![held.into_parts().0]);
-        }
-        "hold_slot" => {
-            let hold = client.hold_slot(&parse(&command.resource)?, command.slots);
-            let hold = minimum.into_iter().fold(hold, HoldSlot::at_least);
-            let hold = with_flag(hold, keeps, HoldSlot::keep_after_failure);
-            let hold = timeout.into_iter().fold(hold, HoldSlot::timeout);
-            let hold = owner.into_iter().fold(hold, HoldSlot::owner);
-            hold.ttl(ttl).wait(wait).await.map_err(not_held)?
-        }
-        op => {
-            let hold = client.hold(&parse(&command.resource)?).ttl(ttl);
-            let hold = minimum.into_iter().fold(hold, Hold::at_least);
-            let hold = with_flag(hold, keeps, Hold::keep_after_failure);
-            let hold = timeout.into_iter().fold(hold, Hold::timeout);
-            let hold = owner.into_iter().fold(hold, Hold::owner);
-            match op {
-                "elect" => hold.until_held().await.map_err(failed)?,
-                _ => hold.wait(wait).await.map_err(not_held)?,
-            }
-        }
-    };
-    print_held(&command.id, &lock);
-    Ok(vec![lock])
-}
-
-async fn hold_many(client: &Client, command: &Command, ttl: Ttl) -> Outcome<Vec<HeldLock>> {
+async fn hold_many(
+    client: &Client,
+    command: &Command,
+    ttl: Ttl,
+) -> Outcome<(Value, Vec<HeldLock>)> {
     let holds = stream::iter(0..command.count).map(|number| async move {
         let resource = parse(&format!("{}{number}", command.prefix))?;
         client.hold(&resource).ttl(ttl).await.map_err(not_held)
     });
     let locks = holds.buffer_unordered(64).try_collect().await?;
-    print(&command.id, json!({"event": "held_many"}));
-    Ok(locks)
+    Ok((json!({"event": "held_many"}), locks))
 }
 
-fn print_held(id: &str, lock: &HeldLock) {
-    let held = json!({
-        "event": "held",
-        "resource": lock.resource().as_str(),
-        "token": lock.token().value().to_string(),
-        "holder": lock.holder().as_str(),
-        "headers": BTreeMap::from(lock.sequencer().to_headers()),
-    });
-    print(id, held);
-}
-
-fn print_held_all<'a>(id: &str, sequencers: impl IntoIterator<Item = &'a Sequencer>) {
+fn held_all<'a>(sequencers: impl IntoIterator<Item = &'a Sequencer>) -> Value {
     let lease =
         |it: &Sequencer| json!({"resource": it.resource.as_str(), "token": it.token.to_string()});
     let leases: Vec<_> = sequencers.into_iter().map(lease).collect();
-    print(id, json!({"event": "held_all", "leases": leases}));
+    json!({"event": "held_all", "leases": leases})
 }
 
 async fn detach(lock: &mut HeldLock, keep_ms: u64) -> Outcome {
@@ -433,7 +626,7 @@ async fn follow(
     loop {
         let current = tokio::select! {
             current = holders.next() => current.map_err(failed)?,
-            op = ops.recv() => return op.map(|_| json!({"event": "cancelled"})).ok_or_else(closed),
+            op = ops.recv() => return op.map(|_| cancelled()).ok_or_else(closed),
         };
         let token = current.as_ref().map(|it| it.token.value().to_string());
         let holder = current.as_ref().map(|it| it.holder.as_str());
@@ -476,12 +669,7 @@ fn parse(resource: &str) -> Outcome<ResourceName> {
 fn not_held(error: HoldError) -> Value {
     match error {
         HoldError::Failed(error) => failed(error),
-        // These are the library's reports of an outage that has outlasted the wait.
-        HoldError::LeftQueue {
-            how: LeftHow::Detached,
-            ..
-        } => outage(&error),
-        HoldError::Ended { ref grant, .. } if grant.how == EndedHow::Expired => outage(&error),
+        _ if error.has_missed_turn() => outage(&error),
         _ => {
             json!({"event": "not_acquired", "temporary": error.is_temporary(), "message": error.to_string()})
         }
@@ -517,6 +705,7 @@ fn failed(error: Error) -> Value {
     let code = match error.kind() {
         ErrorKind::Invalid { field, .. } => return invalid(field, &error),
         ErrorKind::Denied => Some(PERMISSION_DENIED),
+        ErrorKind::Exhausted => Some(RESOURCE_EXHAUSTED),
         _ => error.is_unsupported().then_some(UNIMPLEMENTED),
     };
     let (effect, temporary) = (error.can_have_had_effect(), error.is_temporary());
