@@ -1,4 +1,5 @@
-//! An acquire of unknown outcome: the printed command resolves it, and `hold` resolves it by itself.
+//! An acquire of unknown outcome: the printed command resolves it, and `hold` resolves it by itself. Also renewals of
+//! unknown outcome.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -198,4 +199,52 @@ async fn a_failed_hold_of_a_shared_lock_gives_up_its_release_with_the_lease() {
     let run = hold_shared_lock(&node, &["--exclusive", "--ttl", "1s"], 122).await;
     run.assert_reports("trying to release its grant for up to 1s");
     run.assert_reports("is locked for 1s");
+}
+
+/// The cluster may have renewed the lease, and only its responses were lost.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hold_releases_a_lost_lease_but_does_not_wait_for_the_response() {
+    let node = FakeNode::start(|call, _| match call {
+        "renew" | "release" => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    let place = ["--endpoints", &node.address, "--timeout", "10m"];
+    let job = ["--", "sh", "-c", "trap '' TERM; exec sleep 600"];
+    let run = fencepost(
+        &[
+            &["hold", "jobs", "--at-least", "2s", "--ttl", "2s"],
+            &place[..],
+            &job,
+        ]
+        .concat(),
+    )
+    .await;
+    assert_eq!(run.code, Some(124), "{}", run.stderr);
+    assert!(node.count("release") > 0, "{}", run.stderr);
+}
+
+/// The script that got this grant first may be working with it.
+#[tokio::test]
+async fn acquire_leaves_a_replayed_grant_that_it_cannot_renew() {
+    let node = FakeNode::start(|call, _| match call {
+        "acquire" => Action::Replay,
+        "renew" => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    for limit in [["--ttl", "1s"], ["--timeout", "2s"]] {
+        let acquire = [
+            "acquire",
+            "jobs",
+            "--request-id",
+            "ab",
+            "--endpoints",
+            &node.address,
+        ];
+        let run = fencepost(&[&acquire[..], &limit].concat()).await;
+        assert_eq!(run.code, Some(5), "{}", run.stderr);
+        run.assert_reports("--request-id ab");
+    }
+    assert_eq!((node.count("release"), node.count("withdraw")), (0, 0));
 }

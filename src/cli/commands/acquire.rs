@@ -1,24 +1,21 @@
 //! `fencepost acquire`: acquires a resource and prints its token.
-//!
-//! The wait in the queue is in [`queue`], which `hold` uses too.
 
+use std::slice;
 use std::time::Duration;
 
 use fencepost::{
-    AcquireOutcome, AcquireRequest, AcquiredGrant, EndedGrant, HeldBy, RenewOutcome, RequestKey,
+    AcquireRequest, AcquiredGrant, EndedGrant, HeldBy, HeldLock, HoldError, RequestKey,
 };
 use fencepost_core::grant::{EndedHow, LeftHow, Ttl};
 use fencepost_core::resource::{Holder, ResourceName};
 
+use crate::os::stop_signals::StopSignals;
 use crate::output::exit::{self, Failure, REFUSED};
 use crate::output::json::{EndedJson, HeldJson, LeftJson};
 use crate::output::{OutputFormat, console, stage};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::grant_notes::GrantNotes;
-use crate::session::granted::{self, GrantedJson};
-use crate::session::holder;
-use crate::session::queue::{self, QueuedAcquire};
-use crate::session::shared_lock;
+use crate::session::{granted, holder, queue, shared_lock};
 use crate::text::duration;
 use crate::text::shell::quote;
 
@@ -79,7 +76,7 @@ pub(crate) struct Args {
     request_id: Option<RequestKey>,
 }
 
-/// Acquires the resource. A replayed or queued grant is renewed immediately, see [`granted()`].
+/// Holds the resource, and leaves it to the script.
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let resource = args.resource.clone();
     let _ = console::warn(shared_lock::warn_of_part(&resource));
@@ -95,28 +92,40 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
             .acquire_request(resource, holder.clone(), args.ttl),
     };
     let mut request = request.wait(args.wait.unwrap_or_default());
-    let outcome = match args.wait {
-        None => caller.client.acquire_with(&mut request).await,
-        Some(wait) => {
-            let waiter = QueuedAcquire {
-                caller: &caller,
-                resource: &args.resource,
-                holder: &holder,
-                ttl: args.ttl,
-                wait,
-                quiet: args.quiet,
-            };
-            waiter.acquire(&mut request).await?
-        }
+    let result = match args.wait {
+        None => caller.client.hold_with(&mut request).await,
+        Some(_) => wait_in_queue(&args, &caller, &holder, &mut request).await?,
     };
-    match outcome
-        .map_err(|error| caller.report_error(&error, &retry_step(&args, &holder, &request)))?
-    {
-        AcquireOutcome::Granted(grant) => granted(&args, &caller, grant).await,
-        AcquireOutcome::HeldByOther(held) => refuse_held(&args, &caller, &held).await,
-        AcquireOutcome::Ended(ended) => refuse_ended(&args, &caller, &ended),
-        AcquireOutcome::LeftQueue(how) => refuse_left(&args, &caller, &holder, how).await,
+    match result {
+        Ok(lock) => print_grant(&args, &caller, lock.let_expire()).await,
+        Err(HoldError::HeldByOther { by, .. }) => refuse_held(&args, &caller, &by).await,
+        Err(HoldError::Ended { grant, .. }) => refuse_ended(&args, &caller, &grant),
+        Err(HoldError::LeftQueue { how, .. }) => refuse_left(&args, &caller, &holder, how).await,
+        Err(HoldError::Failed(error)) => {
+            Err(caller.report_error(&error, &retry_step(&args, &holder, &request)))
+        }
     }
+}
+
+/// Prints the position while `request` waits. Fails if a signal ends the wait.
+async fn wait_in_queue(
+    args: &Args,
+    caller: &Caller,
+    holder: &Holder,
+    request: &mut AcquireRequest,
+) -> Result<Result<HeldLock, HoldError>, Failure> {
+    let mut stop = StopSignals::listen()?;
+    let resources = slice::from_ref(&args.resource);
+    let exit_code = tokio::select! {
+        result = caller.client.hold_with(request) => return Ok(result),
+        code = stop.recv() => code,
+        never = queue::print_position(caller, resources, holder), if !args.quiet => never,
+    };
+    // Dropping the future withdraws the request in the background.
+    caller.withdraw_interrupted().await;
+    let name = quote(args.resource.as_str());
+    let message = format!("interrupted; left the queue for {name}");
+    Err(Failure::new(exit_code, message))
 }
 
 /// The command that finishes a request of unknown outcome: it repeats the request id and the exact name of the holder.
@@ -139,45 +148,15 @@ fn retry_step(args: &Args, holder: &Holder, request: &AcquireRequest) -> NextSte
     )
 }
 
-async fn granted(args: &Args, caller: &Caller, grant: AcquiredGrant) -> exit::CommandResult {
+async fn print_grant(args: &Args, caller: &Caller, grant: AcquiredGrant) -> exit::CommandResult {
     let has_note = granted::note(
         caller,
         &grant,
         args.ttl.as_duration(),
         args.holder.is_none(),
     );
-    let mut lease = grant.lease;
-    if grant.safe_until().is_none() {
-        // The start of a replayed or queued grant is unknown, so only a renewal tells how long the lease
-        // lasts. It also extends the 2 s lease of a queued grant to the whole TTL.
-        let renewals = [grant.renewal()];
-        let token = grant.token;
-        let next = NextStep::new(
-            "The resource was granted. Renew the lease to see how long it lasts:",
-            format!(
-                "fencepost renew {} {token} --holder {}",
-                quote(grant.resource.as_str()),
-                quote(grant.holder.as_str())
-            ),
-        );
-        let outcomes = caller.client.renew(&renewals).await;
-        match outcomes
-            .map_err(|error| caller.report_error(&error, &next))?
-            .first()
-        {
-            Some(RenewOutcome::Renewed { lease: renewed, .. }) => lease = *renewed,
-            Some(RenewOutcome::Ended(ended)) => return refuse_ended(args, caller, ended),
-            Some(RenewOutcome::Unknown) | None => {
-                let failure = Failure::new(
-                    REFUSED,
-                    format_args!("the grant with token {token} no longer exists"),
-                );
-                return caller.refuse(failure, &GrantedJson::new(caller, &grant, lease));
-            }
-        }
-    }
     let flag = holder::flag(args.holder.as_ref(), &grant.holder, has_note);
-    granted::print_or_release(caller, &grant, lease, &flag, args.quiet).await
+    granted::print_or_release(caller, &grant, grant.lease, &flag, args.quiet).await
 }
 
 async fn refuse_held(args: &Args, caller: &Caller, held: &HeldBy) -> exit::CommandResult {

@@ -84,7 +84,7 @@ fn print(
 }
 
 #[derive(Serialize)]
-pub(crate) struct GrantedJson<'a> {
+struct GrantedJson<'a> {
     outcome: &'static str,
     resource: &'a str,
     holder: &'a str,
@@ -99,7 +99,7 @@ pub(crate) struct GrantedJson<'a> {
 }
 
 impl<'a> GrantedJson<'a> {
-    pub(crate) fn new(caller: &Caller, grant: &'a AcquiredGrant, lease: Duration) -> Self {
+    fn new(caller: &Caller, grant: &'a AcquiredGrant, lease: Duration) -> Self {
         Self {
             outcome: "granted",
             resource: grant.resource.as_str(),

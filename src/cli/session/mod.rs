@@ -5,7 +5,7 @@
 //!
 //! The other modules have the steps that several commands share:
 //!
-//! - To take a lock: [`holder`] names the holder, [`queue`] waits for its turn, and [`granted`] prints the grant.
+//! - To take a lock: [`holder`] names the holder, [`queue`] reports on its wait, and [`granted`] prints the grant.
 //! - To take the lock of another process: [`tickets`].
 //! - To recognize a grant of an enclosing `hold`: [`outer_hold`].
 //! - To recognize a shared lock: [`shared_lock`]. To read the semaphore and the shared lock of a name: [`parts`].

@@ -1,110 +1,25 @@
-//! Waits in the queue of a resource. Prints the position on a terminal, leaves the queue on a signal, and finds the
-//! holder if the wait was in vain.
+//! What a command says while it waits for a lock: its position, on a terminal, and the holder if the wait was in vain.
 
 use std::io::{self, IsTerminal, Write};
-use std::pin::pin;
-use std::sync::OnceLock;
 use std::time::Duration;
 
-use fencepost::{AcquireOutcome, AcquireRequest, Error, LiveGrant};
-use fencepost_core::grant::{LeftHow, Ttl};
+use fencepost::{Error, LiveGrant};
 use fencepost_core::resource::{Holder, ResourceName};
 
 use super::caller::Caller;
 use super::parts;
 use super::shared_lock::{SharedGrants, Side};
-use crate::os::stop_signals::StopSignals;
 use crate::output::exit::{Failure, UNAVAILABLE};
 use crate::output::{OutputFormat, console, stage};
-use crate::text::duration;
 use crate::text::shell::quote;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A new client needs a few attempts to find the leader. They are no outage, even if a short wait ends meanwhile.
-const LEADER_SEARCH_TIME: Duration = Duration::from_secs(1);
-
 /// How long a command that has given up looks for the holder. The holder is only information.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(crate) struct QueuedAcquire<'a> {
-    pub(crate) caller: &'a Caller,
-    pub(crate) resource: &'a ResourceName,
-    pub(crate) holder: &'a Holder,
-    pub(crate) ttl: Ttl,
-    /// The time limit of the whole wait.
-    pub(crate) wait: Duration,
-    pub(crate) quiet: bool,
-}
-
-impl QueuedAcquire<'_> {
-    /// Sends `request` and waits for its outcome. If the cluster has dropped the request because the node of this
-    /// command was unreachable, joins the end of the queue again for the rest of the time.
-    ///
-    /// If the request had to be sent again after the end of its wait, the cluster did not answer at that time. A refusal is
-    /// then reported as that outage, because the holder may have finished and only failed to release the lock.
-    pub(crate) async fn acquire(
-        &self,
-        request: &mut AcquireRequest,
-    ) -> Result<Result<AcquireOutcome, Error>, Failure> {
-        let client = &self.caller.client;
-        let mut stop = StopSignals::listen()?;
-        let start = client.now();
-        let resends_at_end = OnceLock::new();
-        let mut end_of_wait = pin!(async {
-            tokio::time::sleep(self.wait.max(LEADER_SEARCH_TIME)).await;
-            resends_at_end.get_or_init(|| client.resends());
-            std::future::pending::<!>().await
-        });
-        loop {
-            let exit_code = tokio::select! {
-                outcome = client.acquire_with(request) => {
-                    let remaining = self.wait.saturating_sub(client.now().since(start));
-                    let was_outage = resends_at_end.get().is_some_and(|at_end| client.resends() > *at_end);
-                    match outcome {
-                        Ok(AcquireOutcome::HeldByOther(_) | AcquireOutcome::LeftQueue(LeftHow::WaitedOut)) if was_outage => {
-                            return Err(report_outage(self.caller, self.resource));
-                        }
-                        Ok(outcome) if outcome.has_missed_turn() && remaining >= POLL_INTERVAL => {
-                            self.rejoin(request, remaining);
-                            continue;
-                        }
-                        outcome => return Ok(outcome),
-                    }
-                }
-                never = &mut end_of_wait => never,
-                code = stop.recv() => code,
-                never = print_position(self.caller, std::slice::from_ref(self.resource), self.holder), if !self.quiet => {
-                    never
-                }
-            };
-            // Dropping the future withdraws the request in the background.
-            self.caller.withdraw_interrupted().await;
-            let name = quote(self.resource.as_str());
-            let message = format!("interrupted; left the queue for {name}");
-            return Err(Failure::new(exit_code, message));
-        }
-    }
-
-    fn rejoin(&self, request: &mut AcquireRequest, remaining: Duration) {
-        let remaining = Duration::from_millis(remaining.as_millis().try_into().unwrap_or(u64::MAX));
-        *request = self
-            .caller
-            .client
-            .acquire_request(self.resource.clone(), self.holder.clone(), self.ttl)
-            .wait(remaining);
-        if !self.quiet && is_interactive(self.caller) {
-            print(format_args!(
-                "The position in the queue is lost, because the cluster could not reach the node of this command \
-                 for 2 s. Waiting again from the end of the queue, for up to {}.",
-                duration::human(remaining)
-            ));
-        }
-    }
-}
-
-/// Reports a request that an outage has cost its position, its turn or the end of its wait. Such a result says nothing about
-/// whether the resource is busy.
+/// Reports a request that an outage has cost its position or its turn. Such a result says nothing about whether
+/// the resource is busy.
 pub(crate) fn report_outage(caller: &Caller, resource: &ResourceName) -> Failure {
     let message = format!(
         "{} was not granted, because the cluster had no contact with this command in time",

@@ -80,3 +80,34 @@ async fn errors_that_come_at_once_are_retried_with_a_backoff() {
         );
     }
 }
+
+/// At the node's own pace, the sixth request would come within 7.5 s.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_hold_beyond_the_limit_of_watches_backs_off() {
+    let node = FakeNode::start(|call, _| match call {
+        "watch" => {
+            let limit = Failure::new(Reason::Limit, "500 watches are open");
+            Action::Fail(limit.retry_after(Duration::from_secs(1)))
+        }
+        // This node would report the resource as free.
+        "inspect" => Action::Fail(Failure::new(Reason::Refused, "not in this test")),
+        _ => Action::Answer,
+    })
+    .await;
+    let arguments = [
+        "hold",
+        "jobs",
+        "--endpoints",
+        &node.address,
+        "--",
+        "sleep",
+        "600",
+    ];
+    let started = Instant::now();
+    let mut hold = Running::start(&mut binary::fencepost(&arguments));
+    hold.wait_for("cannot watch jobs");
+    let has_retried = async || (node.count("watch") >= 6).then_some(());
+    eventually("the command has retried", PATIENCE, has_retried).await;
+    let took = started.elapsed();
+    assert!(took >= Duration::from_secs(10), "{took:?}");
+}

@@ -3,6 +3,7 @@
 use fencepost::{Error, LiveGrant};
 use fencepost_core::resource::ResourceName;
 
+use super::request::Kind;
 use super::{Args, print_warning};
 use crate::session::caller::Caller;
 use crate::session::shared_lock::{SharedGrants, Side, is_inside};
@@ -30,22 +31,32 @@ pub(super) async fn warn_if_blocked(args: &Args, caller: &Caller) -> ! {
 /// Asks the cluster only if the environment names the lock. That alone proves nothing, because the outer lease may have
 /// ended, or belong to another cluster.
 async fn is_blocked(name: &ResourceName, args: &Args, caller: &Caller) -> Result<bool, Error> {
-    if let Some(side) = args.side() {
-        return is_side_blocked(name, side, caller).await;
+    match args.kind() {
+        Kind::SharedLock(_, side) => is_side_blocked(name, side, caller).await,
+        Kind::Slot(_, slots) => is_slot_blocked(name, slots, caller).await,
+        Kind::Plain(_) => is_plain_blocked(name, args, caller).await,
     }
-    if let Some(slots) = args.slots {
-        let prefix = format!("{name}/slots/");
-        if !outer_hold::known_leases().any(|it| it.resource.as_str().starts_with(&prefix)) {
-            return Ok(false);
-        }
-        let grants = queue::list_slot_holders(caller, name).await?;
-        let is_outer_slot = |slot| {
-            let resource = format!("{prefix}{slot}");
-            let mut grants = grants.iter();
-            grants.any(|grant| grant.resource.as_str() == resource && is_outer(grant))
-        };
-        return Ok((0..slots).all(is_outer_slot));
+}
+
+async fn is_slot_blocked(name: &ResourceName, slots: u32, caller: &Caller) -> Result<bool, Error> {
+    let prefix = format!("{name}/slots/");
+    if !outer_hold::known_leases().any(|it| it.resource.as_str().starts_with(&prefix)) {
+        return Ok(false);
     }
+    let grants = queue::list_slot_holders(caller, name).await?;
+    let is_outer_slot = |slot| {
+        let resource = format!("{prefix}{slot}");
+        let mut grants = grants.iter();
+        grants.any(|grant| grant.resource.as_str() == resource && is_outer(grant))
+    };
+    Ok((0..slots).all(is_outer_slot))
+}
+
+async fn is_plain_blocked(
+    name: &ResourceName,
+    args: &Args,
+    caller: &Caller,
+) -> Result<bool, Error> {
     if !outer_hold::known_leases().any(|lease| lease.resource == *name) {
         return Ok(false);
     }

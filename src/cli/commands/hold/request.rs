@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use fencepost::{Client, HeldBy, HoldError, ResumeError, TicketRefusedReason};
+use fencepost::{Client, HeldBy, HoldError, LiveGrant, ResumeError, TicketRefusedReason};
 use fencepost_core::{
-    grant::{EndedHow, LeftHow, Ttl},
+    grant::{LeftHow, Ttl},
     resource::{Holder, ResourceName},
     token::Token,
 };
@@ -26,18 +26,37 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 const DID_NOT_RUN: &str = "The command did not run.";
 
+/// The kind of lock that the arguments name.
+#[derive(Clone, Copy)]
+pub(super) enum Kind<'a> {
+    /// One resource or several. It has none with `--resume`.
+    Plain(&'a [ResourceName]),
+    /// A semaphore, and the number of its slots.
+    Slot(&'a ResourceName, u32),
+    SharedLock(&'a ResourceName, Side),
+}
+
+/// Gives a hold of any kind its TTL and its minimum. [`end_leases`](super::lease_end::end_leases) reports a failure.
+macro_rules! with_lease {
+    ($hold:expr, $args:expr) => {{
+        let hold = $hold.ttl($args.lease());
+        match $args.at_least {
+            Some(minimum) if $args.keep_after_failure => {
+                hold.at_least(minimum).keep_after_failure()
+            }
+            Some(minimum) => hold.at_least(minimum).release_on_mark_failed(),
+            None => hold,
+        }
+    }};
+}
+
 impl Args {
     /// The name under which this command acquires the resource.
-    pub(super) fn holder(&self, client: &Client) -> Holder {
+    fn holder(&self, client: &Client) -> Holder {
         match &self.holder {
             Some(name) if self.take_over => name.clone(),
             name => client.unique_holder(name.as_ref()),
         }
-    }
-
-    /// The name of the semaphore and the number of its slots, if the command holds a slot.
-    pub(super) fn semaphore(&self) -> Option<(&ResourceName, u32)> {
-        self.resources.first().zip(self.slots)
     }
 
     pub(super) fn side(&self) -> Option<Side> {
@@ -48,9 +67,12 @@ impl Args {
         }
     }
 
-    /// The name of the shared lock and the side, if the command holds one.
-    pub(super) fn shared_lock(&self) -> Option<(&ResourceName, Side)> {
-        self.resources.first().zip(self.side())
+    pub(super) fn kind(&self) -> Kind<'_> {
+        match (self.resources.as_slice(), self.side(), self.slots) {
+            ([name], Some(side), _) => Kind::SharedLock(name, side),
+            ([name], None, Some(slots)) => Kind::Slot(name, slots),
+            (resources, ..) => Kind::Plain(resources),
+        }
     }
 
     /// The TTL of the lease. It covers `--at-least` from the start, in case this machine crashes.
@@ -68,60 +90,60 @@ pub(super) async fn acquire(
     if let Some(ticket) = &args.resume {
         return resume(ticket, args, caller).await;
     }
-    let holder = args.holder(&caller.client);
-    let result = match (args.shared_lock(), args.semaphore()) {
-        (Some((name, side)), _) => tokio::select! {
-            result = shared_lock::acquire(name, side, args, &caller.client) => result,
-            never = queue::print_holders_ahead(caller, name, side), if args.wait.is_some() => never,
-        },
-        (None, Some((name, slots))) => tokio::select! {
-            result = acquire_slot(name, slots, args, &caller.client) => result,
+    let (kind, client) = (args.kind(), &caller.client);
+    let result = match kind {
+        Kind::SharedLock(name, side) => {
+            let result = tokio::select! {
+                result = acquire_side(name, side, args, client) => result,
+                never = queue::print_holders_ahead(caller, name, side), if args.wait.is_some() => never,
+            };
+            if let Err(error) = &result {
+                shared_lock::wait_for_release(args, client, error).await;
+            }
+            result
+        }
+        Kind::Slot(name, slots) => tokio::select! {
+            result = acquire_slot(name, slots, args, client) => result,
             never = queue::print_slot_holders(caller, name), if args.wait.is_some() => never,
         },
-        (None, None) => tokio::select! {
-            result = acquire_as(&holder, args, &caller.client) => result,
-            never = queue::print_position(caller, &args.resources, &holder), if args.wait.is_some() => never,
-        },
+        Kind::Plain(resources) => {
+            let holder = args.holder(client);
+            tokio::select! {
+                result = acquire_as(&holder, args, client) => result,
+                never = queue::print_position(caller, resources, &holder), if args.wait.is_some() => never,
+            }
+        }
     };
-    if let (Some(_), Err(error)) = (args.side(), &result) {
-        shared_lock::wait_for_release(args, &caller.client, error).await;
-    }
-    let refused = match result {
+    let error = match result {
         Ok(locks) => return Ok(Ok(locks)),
-        Err(HoldError::LeftQueue {
-            resource,
-            how: LeftHow::Detached,
-        }) => return Err(report_outage(caller, &resource).await),
-        Err(HoldError::Ended { resource, grant }) if grant.how == EndedHow::Expired => {
-            return Err(report_outage(caller, &resource).await);
+        Err(error) => error,
+    };
+    let refused = match &error {
+        HoldError::LeftQueue { resource, .. } | HoldError::Ended { resource, .. }
+            if error.has_missed_turn() =>
+        {
+            caller.finish(Duration::MAX).await;
+            return Err(queue::report_outage(caller, resource).hint(DID_NOT_RUN));
         }
-        Err(HoldError::HeldByOther { resource, by }) if args.side().is_some() => {
-            refuse_behind(args, caller, &resource, &by)
+        HoldError::HeldByOther { resource, by } => {
+            refuse_held(kind, args, caller, resource, by).await
         }
-        Err(HoldError::HeldByOther { resource, by }) => {
-            refuse_held(args, caller, &resource, &by).await
+        HoldError::LeftQueue { resource, how } => {
+            refuse_queued(kind, args, caller, resource, *how).await
         }
-        Err(HoldError::LeftQueue { resource, how }) => {
-            refuse_queued(args, caller, &resource, how).await
-        }
-        Err(ended @ HoldError::Ended { .. }) => Failure::new(NOT_HELD, ended).hint(DID_NOT_RUN),
-        Err(HoldError::Failed(error)) => {
+        HoldError::Ended { .. } => Failure::new(NOT_HELD, &error).hint(DID_NOT_RUN),
+        HoldError::Failed(error) => {
             caller.withdraw_interrupted().await;
             let next = NextStep::repeat(format!(
                 "{DID_NOT_RUN} If the request takes effect after all, the resource is locked for {}. Then try again:",
                 duration::human(args.lease().as_duration())
             ));
-            return Err(caller.report_error(&error, &next));
+            return Err(caller.report_error(error, &next));
         }
     };
     // A hold of several resources may still be releasing its grants.
     caller.finish(Duration::MAX).await;
     Ok(Err(refused))
-}
-
-async fn report_outage(caller: &Caller, resource: &ResourceName) -> Failure {
-    caller.finish(Duration::MAX).await;
-    queue::report_outage(caller, resource).hint(DID_NOT_RUN)
 }
 
 /// Withdraws the request after a signal, and returns the failure with the exit code `code`.
@@ -143,7 +165,7 @@ async fn resume(
     args: &Args,
     caller: &Caller,
 ) -> Result<Result<Locks, Failure>, Failure> {
-    let error = match caller.client.resume(ticket).ttl(args.lease()).await {
+    let error = match with_lease!(caller.client.resume(ticket), args).await {
         Ok(lock) => return Ok(Ok(Locks::Single(lock))),
         Err(error) => error,
     };
@@ -158,13 +180,39 @@ async fn resume(
     }
 }
 
+async fn acquire_side(
+    name: &ResourceName,
+    side: Side,
+    args: &Args,
+    client: &Client,
+) -> Result<Locks, HoldError> {
+    let wait = args.wait.unwrap_or_default();
+    match side {
+        Side::Shared => {
+            let mut hold = client.hold_shared(name).ttl(args.lease()).wait(wait);
+            if let Some(holder) = &args.holder {
+                hold = hold.named(holder);
+            }
+            hold.await.map(Locks::Single)
+        }
+        Side::Exclusive => {
+            let mut hold = with_lease!(client.hold_exclusive(name), args).wait(wait);
+            if let Some(holder) = &args.holder {
+                hold = hold.named(holder);
+            }
+            let (lock, sequencers) = hold.await?.into_parts();
+            Ok(Locks::Exclusive(lock, sequencers))
+        }
+    }
+}
+
 async fn acquire_slot(
     name: &ResourceName,
     slots: u32,
     args: &Args,
     client: &Client,
 ) -> Result<Locks, HoldError> {
-    let mut hold = client.hold_slot(name, slots).ttl(args.lease());
+    let mut hold = with_lease!(client.hold_slot(name, slots), args);
     if let Some(holder) = &args.holder {
         hold = hold.named(holder);
     }
@@ -184,60 +232,60 @@ async fn acquire_slot(
 /// command. In this case, retries as the same holder, which takes over such a grant, until its lease would have ended.
 /// A scheduled job stops at its minimum hold, because it may have run elsewhere by then.
 async fn acquire_as(holder: &Holder, args: &Args, client: &Client) -> Result<Locks, HoldError> {
-    let (ttl, start) = (args.lease(), client.now());
+    let (wait, start) = (args.wait.unwrap_or_default(), client.now());
     let attempt = async |wait| match args.resources.as_slice() {
         [resource] => {
-            let hold = client.hold(resource).take_over(holder).ttl(ttl);
+            let hold = with_lease!(client.hold(resource), args).take_over(holder);
             hold.wait(wait).await.map(Locks::Single)
         }
         resources => {
-            let hold = client.hold_all(resources).take_over(holder).ttl(ttl);
+            let hold = with_lease!(client.hold_all(resources), args).take_over(holder);
             Ok(Locks::Several(hold.wait(wait).await?.into_locks()))
         }
     };
-    let unknown = match attempt(args.wait.unwrap_or_default()).await {
-        Err(HoldError::Failed(error)) if error.can_have_had_effect() && error.may_retry() => error,
-        result => return result,
-    };
-    let limit = match args
-        .at_least
-        .filter(|_| args.wait.unwrap_or_default().is_zero())
-    {
-        Some(minimum) => start.plus(minimum.as_duration()).since(client.now()),
-        None => ttl.as_duration(),
-    };
-    if limit.is_zero() {
-        return Err(unknown.into());
-    }
-    print_notice(&format!(
-        "the resource may have been granted; trying again for up to {} ({unknown})",
-        duration::human(limit)
-    ));
-    let retries = async {
-        loop {
-            tokio::time::sleep(RETRY_DELAY).await;
-            match attempt(Duration::ZERO).await {
-                Err(HoldError::Failed(error)) if error.may_retry() => {}
-                result => return result,
+    let attempts = async {
+        let unknown = match attempt(wait).await {
+            Err(HoldError::Failed(error)) if error.can_have_had_effect() && error.may_retry() => {
+                error
             }
+            result => return result,
+        };
+        let limit = match args.at_least.filter(|_| wait.is_zero()) {
+            Some(minimum) => start.plus(minimum.as_duration()).since(client.now()),
+            None => args.lease().as_duration(),
+        };
+        if limit.is_zero() {
+            return Err(unknown.into());
         }
+        print_notice(&format!(
+            "the resource may have been granted; trying again for up to {} ({unknown})",
+            duration::human(limit)
+        ));
+        let retries = async {
+            loop {
+                tokio::time::sleep(RETRY_DELAY).await;
+                match attempt(start.plus(wait).since(client.now())).await {
+                    Err(HoldError::Failed(error)) if error.may_retry() => {}
+                    result => return result,
+                }
+            }
+        };
+        let result = tokio::time::timeout(limit, retries).await;
+        result.unwrap_or(Err(unknown.into()))
     };
-    match tokio::time::timeout(limit, retries).await {
-        // The outage has used up the wait. It may also have swallowed the release of the holder, whose job has ended.
-        Ok(Err(HoldError::HeldByOther { .. })) if args.wait.is_some() => Err(unknown.into()),
-        Ok(result) => result,
-        Err(_) => Err(unknown.into()),
-    }
+    client.unless_in_outage(start.plus(wait), attempts).await
 }
 
 async fn refuse_held(
+    kind: Kind<'_>,
     args: &Args,
     caller: &Caller,
     resource: &ResourceName,
     by: &HeldBy,
 ) -> Failure {
-    let (failure, wanted) = match args.semaphore() {
-        Some((name, _)) => {
+    let (failure, wanted) = match kind {
+        Kind::SharedLock(name, _) => return refuse_behind(args, caller, name, by),
+        Kind::Slot(name, _) => {
             let message = format!("no slot of {} is available", quote(name.as_str()));
             // The refusal names only one slot, or the first waiter.
             let holders = queue::find_slot_holders(caller, name).await;
@@ -247,7 +295,7 @@ async fn refuse_held(
                 "a slot",
             )
         }
-        None => {
+        Kind::Plain(_) => {
             let holder = by.holder.as_ref().map(Holder::as_str);
             let holder = holder.unwrap_or("a holder that has released it in the meantime");
             let message = format!("{} is held by {holder}", quote(resource.as_str()));
@@ -282,6 +330,7 @@ fn refuse_behind(args: &Args, caller: &Caller, name: &ResourceName, by: &HeldBy)
 }
 
 async fn refuse_queued(
+    kind: Kind<'_>,
     args: &Args,
     caller: &Caller,
     resource: &ResourceName,
@@ -297,24 +346,38 @@ async fn refuse_queued(
         );
         return refused.err().unwrap_or_else(|| Failure::silent(NOT_HELD));
     }
-    if args.slots.is_none() {
-        let holder = match args.side() {
-            None => queue::find_holder(caller, resource).await,
-            Some(Side::Exclusive) => queue::find_shared_grants(caller, resource).await.exclusive,
-            Some(Side::Shared) => {
-                let grants = queue::find_shared_grants(caller, resource).await;
-                grants.shared.into_iter().next()
-            }
-        };
-        let held_by = queue::held_by(holder.as_ref());
-        let message = format!("{name} did not become free in time{held_by}");
-        let failure = Failure::new(NOT_HELD, message).hint(DID_NOT_RUN);
-        let failure = match args.side() {
-            Some(_) => explain_shared(failure, resource),
-            None => explain_nesting(failure, resource, holder.as_ref().map(|grant| grant.token)),
-        };
-        return conflict(args, caller.refuse(failure, &left(holder.as_ref())));
-    }
+    let late = |holder: Option<&LiveGrant>| {
+        let message = format!(
+            "{name} did not become free in time{}",
+            queue::held_by(holder)
+        );
+        Failure::new(NOT_HELD, message).hint(DID_NOT_RUN)
+    };
+    let (failure, holder) = match kind {
+        Kind::Slot(..) => return refuse_without_slot(args, caller, resource).await,
+        Kind::Plain(_) => {
+            let holder = queue::find_holder(caller, resource).await;
+            let token = holder.as_ref().map(|grant| grant.token);
+            (
+                explain_nesting(late(holder.as_ref()), resource, token),
+                holder,
+            )
+        }
+        Kind::SharedLock(_, side) => {
+            let grants = queue::find_shared_grants(caller, resource).await;
+            let holder = match side {
+                Side::Exclusive => grants.exclusive,
+                Side::Shared => grants.shared.into_iter().next(),
+            };
+            (explain_shared(late(holder.as_ref()), resource), holder)
+        }
+    };
+    conflict(args, caller.refuse(failure, &left(holder.as_ref())))
+}
+
+/// Reports a wait for the semaphore `resource` that has ended.
+async fn refuse_without_slot(args: &Args, caller: &Caller, resource: &ResourceName) -> Failure {
+    let name = quote(resource.as_str());
     let holders = queue::find_slot_holders(caller, resource).await;
     let mut failure = Failure::new(NOT_HELD, format!("no slot of {name} became free in time"));
     let mut slots = Vec::new();
@@ -325,7 +388,7 @@ async fn refuse_queued(
         let holder = HolderJson::new(Some(grant));
         slots.push(SlotJson { resource, holder });
     }
-    let left = left(None);
+    let left = LeftJson::new(resource.as_str(), LeftHow::WaitedOut, None);
     let json = NoSlotJson { left, slots };
     conflict(args, caller.refuse(failure.hint(DID_NOT_RUN), &json))
 }

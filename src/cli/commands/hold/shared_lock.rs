@@ -1,11 +1,12 @@
-//! `--shared` and `--exclusive`: checks the other options, and acquires one side of a shared lock.
+//! `--shared` and `--exclusive`: checks the other options, and cleans up after a failed request.
 
 use std::time::Duration;
 
 use fencepost::{Client, HoldError, SharedLockNames};
 use fencepost_core::resource::ResourceName;
 
-use super::locks::{self, Locks, VARIABLE_BYTES_MAX};
+use super::locks::{self, VARIABLE_BYTES_MAX};
+use super::request::Kind;
 use super::{Args, print_notice};
 use crate::output::exit::{Failure, HOLD_FAILED};
 use crate::session::shared_lock::{Side, warn_of_part};
@@ -56,9 +57,10 @@ fn check_name(name: &ResourceName, side: Side) -> Result<(), Failure> {
 
 /// Returns warnings about arguments that work, but probably not as the user expects.
 pub(super) fn warnings(args: &Args) -> Vec<String> {
-    let Some((name, side)) = args.shared_lock() else {
-        let ordinary = args.resources.iter().filter(|_| args.slots.is_none());
-        return ordinary.filter_map(warn_of_part).collect();
+    let (name, side) = match args.kind() {
+        Kind::SharedLock(name, side) => (name, side),
+        Kind::Slot(..) => return Vec::new(),
+        Kind::Plain(resources) => return resources.iter().filter_map(warn_of_part).collect(),
     };
     let mut warnings = Vec::new();
     let lock = quote(name.as_str());
@@ -78,32 +80,6 @@ pub(super) fn warnings(args: &Args) -> Vec<String> {
         ));
     }
     warnings
-}
-
-pub(super) async fn acquire(
-    name: &ResourceName,
-    side: Side,
-    args: &Args,
-    client: &Client,
-) -> Result<Locks, HoldError> {
-    let (ttl, wait) = (args.lease(), args.wait.unwrap_or_default());
-    match side {
-        Side::Shared => {
-            let mut hold = client.hold_shared(name).ttl(ttl).wait(wait);
-            if let Some(holder) = &args.holder {
-                hold = hold.named(holder);
-            }
-            hold.await.map(Locks::Single)
-        }
-        Side::Exclusive => {
-            let mut hold = client.hold_exclusive(name).ttl(ttl).wait(wait);
-            if let Some(holder) = &args.holder {
-                hold = hold.named(holder);
-            }
-            let (lock, sequencers) = hold.await?.into_parts();
-            Ok(Locks::Exclusive(lock, sequencers))
-        }
-    }
 }
 
 /// Waits until the client has released what a failed or refused hold may have acquired, for at most its lease.
