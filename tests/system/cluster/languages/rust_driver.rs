@@ -195,8 +195,7 @@ async fn hold(client: &Client, command: &Command, ops: UnboundedReceiver<Command
                 let job = job.map(|result| end_of_job(result, $not_held));
                 control.follow(tokio::spawn(job), ops).await
             } else {
-                let held = $hold
-                    .into_future()
+                let held = IntoFuture::into_future($hold)
                     .map_ok(|held| (held.announce(), held.into_locks()));
                 hold_handle(command, held.map_err($not_held).boxed(), ops).await
             }
