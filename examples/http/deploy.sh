@@ -1,5 +1,6 @@
 #!/bin/sh
-# Runs ./deploy under a lock. It waits a minute for the lock, and holds it for at most ten. It needs jq, and curl 7.82 or newer.
+# Runs ./deploy under a lock. It waits a minute for the lock, and ends ./deploy after eight.
+# It needs jq, timeout, and curl 7.82 or newer.
 #
 # The script releases the lock when ./deploy has ended, also after a failure or a signal. If the release fails, it says so and
 # exits with 1: the lease has ended early, or the lock may still be held (see free.sh). A signal takes effect when the wait or
@@ -38,4 +39,5 @@ lease=''
 trap release EXIT
 trap 'exit 1' HUP INT TERM
 lease=$(call acquire '{"resource": "deploy", "wait_ms": 60000, "ttl_ms": 600000}' 65 '.token | test("^[1-9][0-9]*$")') || exit
-./deploy --fencing-token "$(printf %s "$lease" | jq -r .token)"
+# Nothing renews the lease, and a retried call can return it late, so the work must stop well before its end.
+timeout -k 10s 8m ./deploy --fencing-token "$(printf %s "$lease" | jq -r .token)"

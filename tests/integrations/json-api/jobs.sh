@@ -44,7 +44,8 @@ END
     echo 'def count_sales(month) = Integer(IO.popen(["./count-sales", month.to_s], &:read))' >work.rb
     cat >deploy <<'END'
 #!/bin/sh
-[ -z "$SIGNAL" ] || { kill "-$SIGNAL" "$PPID" && sleep 1; }
+# The parent is `timeout`, and the signal is for the script.
+[ -z "$SIGNAL" ] || { kill "-$SIGNAL" "$(cut -d ' ' -f 4 "/proc/$PPID/stat")" && sleep 1; }
 if [ -n "$PAUSE" ]; then
     touch paused
     while [ -e paused ]; do sleep 0.1; done
