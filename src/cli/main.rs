@@ -161,13 +161,10 @@ enum Command {
     Completions(completions::Args),
     /// Print the manual page, or write the pages of all commands to a directory
     Man(man::Args),
-    /// The other processes of `hold`
-    #[command(name = hold::HELPER, hide = true)]
-    HoldHelper(hold::HelperArgs),
 }
 
 /// Commands that need no cluster and therefore hide the connection options.
-const OFFLINE: [&str; 8] = [
+const OFFLINE: [&str; 7] = [
     "serve",
     "ready",
     "dev",
@@ -175,7 +172,6 @@ const OFFLINE: [&str; 8] = [
     "token",
     "completions",
     "man",
-    hold::HELPER,
 ];
 
 /// The complete command tree. The help, completions and manual pages use it.
@@ -194,6 +190,9 @@ fn command() -> clap::Command {
 }
 
 fn main() -> ExitCode {
+    if let Some(result) = hold::run_helper() {
+        return exit::report(result);
+    }
     match parse() {
         Ok(cli) => exit::report(run(cli)),
         Err(error) => report_usage(&error),
@@ -205,6 +204,8 @@ fn parse() -> Result<Cli, clap::Error> {
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.connection.is_cluster_id_explicit =
         matches.value_source("cluster-id") == Some(ValueSource::CommandLine);
+    cli.connection.has_default_endpoints =
+        matches.value_source("endpoints") == Some(ValueSource::DefaultValue);
     Ok(cli)
 }
 
@@ -224,7 +225,6 @@ fn run(cli: Cli) -> exit::CommandResult {
         Command::Ready(args) => ready::run(args),
         Command::Acquire(args) => caller::run(connection, |caller| acquire::run(args, caller)),
         Command::Hold(args) => hold::run(args, connection),
-        Command::HoldHelper(args) => hold::run_helper(args),
         Command::Renew(args) => caller::run(connection, |caller| renew::run(args, caller)),
         Command::Release(args) => caller::run(connection, |caller| release::run(args, caller)),
         Command::Detach(args) => caller::run(connection, |caller| detach::run(args, caller)),

@@ -27,7 +27,7 @@ async fn unreachable_nodes_give_code_4_and_advice() {
             &unreachable,
             "nothing happened",
             "safe to try again",
-            "fencepost dev",
+            "are these its nodes?",
         ] {
             run.assert_reports(part);
         }

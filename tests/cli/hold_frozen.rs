@@ -164,7 +164,7 @@ async fn the_message_after_a_stall_names_the_failed_renewal_first() {
 async fn the_message_after_a_stall_says_that_the_command_has_exited() {
     let (node, files) = (node().await, tempfile::tempdir().unwrap());
     node.configure(|node| node.lease_ms = 3_000);
-    let script = "sleep 600 & echo pid $!; kill -STOP $PPID; exit 3";
+    let script = "sleep 600 & echo pid $!; kill -STOP $FENCEPOST_HOLD; exit 3";
     let mut running = hold(&node, &["--ttl", "3s"], script, files.path());
     let line = running.wait_for("pid ");
     let stat = format!("/proc/{}/stat", line.trim().rsplit(' ').next().unwrap());
@@ -176,7 +176,8 @@ async fn the_message_after_a_stall_says_that_the_command_has_exited() {
     // The lease ends at most 50 ms after the deadline of the watchdog.
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     running.signal(Signal::CONT);
-    let printed = expect_code(running, 124);
-    assert!(printed.contains("exited with code 3, but"), "{printed}");
+    let printed = expect_code(running, 3);
+    let ended = "exited with code 3, and fencepost ended its remaining processes (sleep ";
+    assert!(printed.contains(ended), "{printed}");
     assert!(!printed.contains("was killed"), "{printed}");
 }

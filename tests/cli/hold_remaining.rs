@@ -34,7 +34,7 @@ async fn the_lock_is_kept_until_background_work_has_finished() {
         assert!(processes.contains(program), "{notice}");
         assert_eq!(node.count("release"), 0);
         finish_upload(files.path());
-        assert_eq!(expect_code(running, 0).lines().count(), 1);
+        assert_eq!(expect_code(running, 0).matches("fencepost:").count(), 1);
         assert!(files.path().join("done").exists());
         assert_eq!(node.count("release"), 1);
     }

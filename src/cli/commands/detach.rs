@@ -14,7 +14,7 @@ use crate::output::exit::{self, Failure, USAGE};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::grant_notes::GrantNotes;
 use crate::session::holder;
-use crate::session::outer_hold::is_held_by_parent;
+use crate::session::outer_hold::{HOLD_VARIABLE, is_held_by_parent};
 use crate::session::shared_lock;
 use crate::session::target_grant::{ActionJson, REPEAT_ADVICE, TargetGrant};
 use crate::text::duration::{self, millis};
@@ -47,7 +47,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let (resource, token, client) = (&args.resource, args.token, &caller.client);
     let grant = TargetGrant { resource, token };
-    if env::var_os("FENCEPOST_HOLD").is_some() && is_held_by_parent(resource, token) {
+    if env::var_os(HOLD_VARIABLE).is_some() && is_held_by_parent(resource, token) {
         let message =
             "this grant belongs to `fencepost hold`, which releases it when its command ends";
         let hint = match shared_lock::lock_of(resource) {

@@ -75,6 +75,7 @@ pub(crate) struct Caller {
     pub(crate) has_tls: bool,
     /// The options name a certificate or an access token.
     has_credentials: bool,
+    has_default_endpoints: bool,
 }
 
 impl Caller {
@@ -122,6 +123,7 @@ impl Caller {
             client,
             output: options.output,
             only_node,
+            has_default_endpoints: options.has_default_endpoints,
             has_tls: options.ca.is_some(),
             has_credentials: options.cert.is_some() || options.access_token_file.is_some(),
         })
@@ -319,9 +321,11 @@ fn explain(error: &Error, next: &NextStep, caller: &Caller) -> Failure {
             .hint("A node of the cluster answered, but no majority did. It is safe to try again.")
             .hint("`fencepost cluster status` shows which nodes are missing.")
             .hint(LOST_MAJORITY),
+        ErrorKind::Unavailable if caller.has_default_endpoints => failure
+            .hint("No endpoints are set, so this command has tried those of `fencepost dev`, which starts a local cluster.")
+            .hint("For another cluster, set --endpoints or FENCEPOST_ENDPOINTS. sudo drops such variables, unless you add -E."),
         ErrorKind::Unavailable => failure
-            .hint("It is safe to try again. Is the cluster running, and are these its nodes?")
-            .hint("`fencepost dev` starts a local cluster; --endpoints selects another one."),
+            .hint("It is safe to try again. Is the cluster running, and are these its nodes?"),
         ErrorKind::Exhausted if is_register_full => failure.hint(
             "Waiting does not help. In docs/repairing-a-cluster.md, see \"A full guard register\".",
         ),

@@ -22,6 +22,10 @@ pub(crate) struct Options {
     #[arg(value_delimiter = ',', value_parser = lenient::parse_item, default_value = DEFAULT_ENDPOINTS)]
     pub(crate) endpoints: Vec<String>,
 
+    /// Neither the option nor the variable is set.
+    #[arg(skip)]
+    pub(crate) has_default_endpoints: bool,
+
     /// Give up on a request after this long, including retries and leader elections
     #[arg(
         long,

@@ -8,6 +8,8 @@ use serde_json::Value;
 pub(crate) const SEQUENCER_VARIABLE: &str = "FENCEPOST_SEQUENCER";
 pub(crate) const SEVERAL_VARIABLE: &str = "FENCEPOST_SEQUENCERS";
 pub(crate) const ALL_VARIABLE: &str = "FENCEPOST_ALL_LEASES";
+/// Says that a process runs below `hold`, and has the process id of the innermost one.
+pub(crate) const HOLD_VARIABLE: &str = "FENCEPOST_HOLD";
 
 /// The list can lack the innermost leases, if a wrapper other than `hold` has set their variables.
 const VARIABLES: [&str; 3] = [ALL_VARIABLE, SEVERAL_VARIABLE, SEQUENCER_VARIABLE];

@@ -10,7 +10,7 @@ use fencepost_testing::{
     running::{Running, processes_naming},
     waiting::wait_until,
 };
-use rustix::process::{Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::holding::{UP, expect_code, hold, node, watchdog_of};
 
@@ -59,6 +59,61 @@ async fn it_runs_in_a_process_group_from_outside_of_the_container() {
     expect_code(Running::start(&mut command), 0);
 }
 
+/// sudo drops the variables of the caller. The network is empty, because a cluster for development may run.
+#[test]
+fn the_error_without_endpoints_says_that_none_are_set() {
+    let hold = fencepost(&["hold", "jobs", "--timeout", "300ms", "--", "true"]);
+    let mut command = clean_command("unshare");
+    command.args(["--user", "--map-root-user", "--net"]);
+    command.arg(hold.get_program()).args(hold.get_args());
+    let printed = expect_code(Running::start(&mut command), 122);
+    assert!(printed.contains("No endpoints are set"), "{printed}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn work_of_another_user_is_ended_or_keeps_the_lock() {
+    let work = format!("echo {UP} $$; exec sleep 600 >/dev/null 2>&1");
+    let su = ["su", "-s", "/bin/sh", "-", "nobody", "-c", &work];
+    // Without this capability, root cannot signal the processes of other users.
+    for (capabilities, code, releases) in [("+kill", 124, 1), ("-kill", 121, 0)] {
+        let node = node().await;
+        node.configure(|node| node.lease_ms = 3_000);
+        let hold = fencepost(&[
+            "hold",
+            "jobs",
+            "--ttl",
+            "3s",
+            "--endpoints",
+            &node.address,
+            "--",
+        ]);
+        let mut command = clean_command("setpriv");
+        command.arg(format!("--bounding-set={capabilities}"));
+        command
+            .arg(hold.get_program())
+            .args(hold.get_args())
+            .args(su);
+        let mut running = Running::start(&mut command);
+        let line = running.wait_for(UP);
+        let pid = line.trim().rsplit(' ').next().unwrap();
+        node.configure(|node| {
+            node.script = Box::new(|call, _| match call {
+                "renew" => Action::Ended(EndedHow::Revoked),
+                _ => Action::Answer,
+            });
+        });
+        let printed = expect_code(running, code);
+        let survivor = Pid::from_raw(pid.parse().unwrap()).unwrap();
+        assert_eq!(kill_process(survivor, Signal::KILL).is_ok(), code == 121);
+        assert_eq!(
+            printed.contains(&format!("sleep {pid}")),
+            code == 121,
+            "{printed}"
+        );
+        assert_eq!(node.count("release"), releases);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_daemon_outlives_the_command() {
     let (node, files) = (node().await, tempfile::tempdir().unwrap());
@@ -101,7 +156,7 @@ async fn a_command_whose_lease_cannot_be_renewed_gets_sigterm_and_sigkill() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "has a deadline; `.ci/run timed` runs it alone"]
-async fn a_command_that_survives_sigterm_continues_if_the_lease_is_renewed_after_all() {
+async fn a_command_that_survives_sigterm_continues_if_the_lease_is_renewed_but_fails() {
     let files = tempfile::tempdir().unwrap();
     let is_back = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
     let ordering = std::sync::atomic::Ordering::Relaxed;
@@ -125,7 +180,8 @@ async fn a_command_that_survives_sigterm_continues_if_the_lease_is_renewed_after
         wait_until("two renewals", || node.count("renew") >= renewed + 2).await;
     }
     std::fs::write(files.path().join("go"), "").unwrap();
-    expect_code(running, 0);
+    let printed = expect_code(running, 124);
+    assert!(printed.contains("the command was terminated"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -136,10 +192,18 @@ async fn a_paused_watchdog_reads_the_latest_deadline_first() {
     let script = format!("echo {UP}; while test ! -e $1/go; do sleep 0.05; done");
     let mut running = hold(&node, &["--ttl", "1s"], &script, files.path());
     running.wait_for(UP);
-    let watchdog = watchdog_of(&running);
-    kill_process(watchdog, Signal::STOP).unwrap();
-    std::thread::sleep(std::time::Duration::from_millis(1_500));
-    kill_process(watchdog, Signal::CONT).unwrap();
+    // Unlike SIGSTOP, a debugger keeps it paused.
+    let mut debugger = clean_command("timeout");
+    let pause = "inject=all:delay_exit=1500ms:when=1";
+    debugger.args([
+        "2",
+        "strace",
+        "-e",
+        pause,
+        "-p",
+        &watchdog_of(&running).as_raw_pid().to_string(),
+    ]);
+    expect_code(Running::start(&mut debugger), 124);
     std::thread::sleep(std::time::Duration::from_millis(200));
     std::fs::write(files.path().join("go"), "").unwrap();
     expect_code(running, 0);

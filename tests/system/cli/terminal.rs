@@ -417,6 +417,10 @@ async fn the_command_ends_when_its_lock_is_lost() {
     ] {
         play(SHORT_HOLD, line, &[See("asking"), Revoke, Code(124)]).await;
     }
+    // The shell restores the echo only if a signal has ended `hold` itself.
+    let line = "$LOCK sh ask; stty -a | grep -ow -e -echo -e echo | sed 's/^/the mode is /'";
+    let steps = [See("asking"), Revoke, See("the mode is echo"), Code(0)];
+    play(SHORT_HOLD, line, &steps).await;
     // The watchdog kills the command of a stopped `hold`.
     let line = "set -o pipefail; $LOCK sh -c 'echo $$ >pid; exec sh idle' | sh drain";
     let wait = Type("while grep -qs '^State:.[^Z]' /proc/$(<pid)/status; do sleep 0.05; done");

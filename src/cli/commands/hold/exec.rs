@@ -15,7 +15,7 @@ pub(crate) struct Args {
     /// The process that started this one.
     #[arg(long)]
     pub(super) parent: u32,
-    /// The numbers of the signals that the parent has blocked for itself.
+    /// The numbers of the signals that `hold` has blocked for itself.
     #[arg(long)]
     pub(super) unblock: Vec<i32>,
     /// The command and its arguments.
@@ -24,14 +24,13 @@ pub(crate) struct Args {
 }
 
 /// Ties this process to its parent and executes the command. The kernel drops this tie if the command changes
-/// its user, as set-user-id programs and `sudo` do. Then only the watchdog remains, as on macOS.
+/// its user, as set-user-id programs and `sudo` do. It matters only if the watchdog, its parent, is killed.
 pub(super) fn run(args: &Args) -> exit::CommandResult {
     parent_death::kill_with_parent(args.parent)?;
-    // Stops until the watchdog knows the deadline and the terminal is passed on, so that the command never
-    // runs without a watchdog.
+    // Stops until `hold` has passed the terminal on.
     let stopped = kill_process(getpid(), Signal::STOP);
     stopped.map_err(|error| Failure::new(HOLD_FAILED, format_args!("cannot stop: {error}")))?;
-    // If the parent has ended, the system continues this process, perhaps without a watchdog.
+    // If the parent has ended, the system continues this process.
     parent_death::require_parent(args.parent)?;
     let Some((program, arguments)) = args.command.split_first() else {
         return Err(Failure::silent(COMMAND_NOT_FOUND));

@@ -14,14 +14,17 @@
 
 use std::{pin::Pin, sync::mpsc, time::Duration};
 
-use rustix::process::{Pid, Signal, kill_current_process_group, kill_process_group};
+use rustix::process::{Pid, Signal, kill_current_process_group};
 use tokio::time::{Sleep, sleep};
 
+use super::command_end::Cause;
 use super::locks::Locks;
+use super::phase::Event;
 use super::print_notice;
 use super::relay::{self, Relay};
-use super::signals::{self, Scope, Signals, TERMINATING};
+use super::signals::{self, Scope, Signals};
 use super::terminal::Terminal;
+use super::watchdog::Watchdog;
 use crate::text::duration;
 use crate::text::shell::quote;
 
@@ -35,7 +38,7 @@ const RELAY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a message may take. Standard error may be a full pipe, whose reader is stopped.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) enum Event {
+pub(super) enum TerminalEvent {
     /// The group of the command has received this signal of the terminal.
     Relayed(Signal),
     TransferDue,
@@ -44,6 +47,7 @@ pub(super) enum Event {
 pub(super) struct JobControl<'a> {
     terminal: Terminal,
     locks: &'a Locks,
+    watchdog: &'a Watchdog,
     /// The process group of the command.
     command: Pid,
     relay: Option<Relay>,
@@ -57,16 +61,21 @@ pub(super) struct JobControl<'a> {
 }
 
 impl<'a> JobControl<'a> {
-    pub(super) async fn start(terminal: Terminal, locks: &'a Locks, command: Pid) -> Self {
+    pub(super) async fn start(
+        terminal: Terminal,
+        locks: &'a Locks,
+        watchdog: &'a Watchdog,
+    ) -> Self {
         let relay = match cfg!(target_os = "linux") {
             // The command can run without it, as on other systems.
-            true => Relay::start(command).await.ok(),
+            true => Relay::start(watchdog).await.ok(),
             false => None,
         };
         let control = Self {
             terminal,
             locks,
-            command,
+            watchdog,
+            command: watchdog.command,
             relay,
             command_request: None,
             neighbor_request: None,
@@ -82,38 +91,42 @@ impl<'a> JobControl<'a> {
     }
 
     /// Waits for the next event for [`handle`](Self::handle). This is cancel safe.
-    pub(super) async fn next_event(&mut self) -> Event {
+    pub(super) async fn next_event(&mut self) -> TerminalEvent {
         tokio::select! {
             biased;
-            Some(signal) = async { self.relay.as_mut()?.recv().await } => Event::Relayed(signal),
-            Some(()) = async { self.transfer_due.as_mut()?.await; Some(()) } => Event::TransferDue,
+            Some(signal) = async { self.relay.as_mut()?.recv().await } => TerminalEvent::Relayed(signal),
+            Some(()) = async { self.transfer_due.as_mut()?.await; Some(()) } => TerminalEvent::TransferDue,
             else => std::future::pending().await,
         }
     }
 
-    pub(super) fn handle(&mut self, event: &Event, signals: &mut Signals) {
+    /// Returns what `event` means for the job, if anything.
+    pub(super) fn handle(&mut self, event: &TerminalEvent, signals: &mut Signals) -> Option<Event> {
         match *event {
-            Event::Relayed(signal) if is_request(signal) => self.request_for_command(signal),
-            Event::Relayed(signal) => pass_to_job(signal, signals),
-            Event::TransferDue => self.transfer(signals),
+            TerminalEvent::Relayed(signal) if is_request(signal) => {
+                self.request_for_command(signal);
+                None
+            }
+            TerminalEvent::Relayed(signal) => {
+                pass_to_job(signal, signals);
+                Some(Event::TerminalSignal(signal))
+            }
+            TerminalEvent::TransferDue => self.transfer(signals),
         }
     }
 
-    /// Handles a signal that `hold` has received.
-    pub(super) fn handle_signal(&mut self, signal: Signal, signals: &mut Signals) {
+    /// Handles a signal that `hold` has received. Returns an event if it is not one of job control.
+    pub(super) fn handle_signal(&mut self, signal: Signal, signals: &mut Signals) -> Option<Event> {
         if is_request(signal) {
             self.neighbor_request = Some(signal);
             self.schedule_transfer();
         } else if signal != Signal::TSTP {
-            self.signal_command(signal);
-            if TERMINATING.contains(&signal) {
-                // A stopped process handles them only after SIGCONT.
-                self.continue_command();
-            }
+            return Some(Event::Signal(signal));
         } else if signals::is_continued() != Some(true) {
-            self.signal_command(signal);
+            self.watchdog.signal(signal);
             self.suspend(signal, Scope::Process, signals);
         }
+        None
     }
 
     /// Handles the stop of the command's first process by `signal`. Returns false if it leaves the process stopped.
@@ -128,7 +141,7 @@ impl<'a> JobControl<'a> {
         true
     }
 
-    /// Passes on the last signals, and ends the relay. Call this before anything else reaps the command's group.
+    /// Passes on the last signals, and ends the relay.
     pub(super) async fn end_relay(&mut self, signals: &mut Signals) {
         let Some(mut relay) = self.relay.take() else {
             return;
@@ -144,8 +157,21 @@ impl<'a> JobControl<'a> {
         let _ = tokio::time::timeout(RELAY_TIMEOUT, last_signals).await;
     }
 
+    /// Leaves the relay to the code that kills and reaps the job.
+    pub(super) fn forget_relay(&mut self) {
+        self.relay = None;
+    }
+
+    /// Takes the terminal back after the command. Unless its end `was_orderly`, it may have left the terminal without an echo.
+    pub(super) fn end_turn(&self, was_orderly: bool) {
+        if !was_orderly && self.terminal.foreground() == Some(self.command) {
+            self.terminal.restore_modes();
+        }
+        self.return_terminal();
+    }
+
     /// Returns the terminal to the group of `hold`, and continues the processes that wait for it there.
-    pub(super) fn return_terminal(&self) {
+    fn return_terminal(&self) {
         let job = self.terminal.job;
         let was_taken = self.terminal.transfer(self.command, job);
         if was_taken || self.neighbor_request.is_some() {
@@ -155,7 +181,7 @@ impl<'a> JobControl<'a> {
 
     fn offer_terminal(&self) {
         if self.terminal.is_for_command() {
-            self.terminal.transfer(self.terminal.job, self.command);
+            self.terminal.give_to(self.command);
         }
     }
 
@@ -169,19 +195,19 @@ impl<'a> JobControl<'a> {
             .get_or_insert_with(|| Box::pin(sleep(TRANSFER_DELAY)));
     }
 
-    fn transfer(&mut self, signals: &mut Signals) {
+    fn transfer(&mut self, signals: &mut Signals) -> Option<Event> {
         self.transfer_due = None;
         let ours = [self.terminal.job, self.command];
         let foreground = self.terminal.foreground();
         let is_background = foreground.is_some_and(|group| !ours.contains(&group));
         match (self.neighbor_request, self.command_request) {
             (Some(signal), _) if is_background => {
-                self.signal_command(Signal::TSTP);
+                self.watchdog.signal(Signal::TSTP);
                 self.suspend(signal, Scope::Process, signals);
             }
             (None, Some(signal)) if is_background => {
                 if !self.suspend(signal, Scope::Job, signals) {
-                    self.abandon();
+                    return Some(self.abandon());
                 }
             }
             (Some(_), command_request) => {
@@ -192,11 +218,12 @@ impl<'a> JobControl<'a> {
                 }
             }
             (None, Some(_)) => {
-                self.terminal.transfer(self.terminal.job, self.command);
+                self.terminal.give_to(self.command);
                 self.continue_command();
             }
             (None, None) => {}
         }
+        None
     }
 
     /// Stops `hold` until the shell continues it, and then continues the command. Returns false if no shell can.
@@ -219,27 +246,21 @@ impl<'a> JobControl<'a> {
     }
 
     /// Ends a command that would wait for the terminal, and hold the lock, for ever.
-    fn abandon(&mut self) {
+    fn abandon(&mut self) -> Event {
         if std::mem::replace(&mut self.is_abandoned, true) {
-            return self.signal_command(Signal::KILL);
+            return Event::Kill(Cause::NoTerminal);
         }
-        self.signal_command(Signal::TERM);
-        self.continue_command();
         let text = "the command needs the terminal, but no shell can bring it to the foreground: terminating the command";
         print_in_time(text.to_owned());
+        Event::Terminate(Cause::NoTerminal)
     }
 
     fn continue_command(&mut self) {
         self.command_request = None;
         // If a lease was lost in the meantime, the command stays stopped until it is killed.
         if self.locks.are_held() {
-            self.signal_command(Signal::CONT);
+            self.watchdog.signal(Signal::CONT);
         }
-    }
-
-    fn signal_command(&self, signal: Signal) {
-        // The group may have ended already.
-        let _ = kill_process_group(self.command, signal);
     }
 }
 

@@ -30,7 +30,6 @@ pub(super) enum JobEnd {
 pub(super) async fn end_leases(
     locks: Locks,
     end: JobEnd,
-    _held_since: fencepost::BootInstant,
     args: &Args,
     client: &Client,
     signals: &mut Signals,

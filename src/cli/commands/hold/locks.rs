@@ -1,15 +1,21 @@
 //! The locks under which the command runs: one, or several that count as lost when any of them is.
 
-use std::{cmp::Reverse, time::Duration};
+use std::{
+    cmp::Reverse,
+    io,
+    process::{self, Child, Command},
+    time::Duration,
+};
 
 use fencepost::{BootInstant, HeldLock, LockLost};
 use fencepost_core::{limits::ISSUER_NAME_CHARS_MAX, resource::ResourceName, sequencer::Sequencer};
 use futures_util::future::select_all;
 use serde_json::{Value, json};
-use tokio::process::Command;
 
 use crate::output::console;
-use crate::session::outer_hold::{self, ALL_VARIABLE, SEQUENCER_VARIABLE, SEVERAL_VARIABLE};
+use crate::session::outer_hold::{
+    self, ALL_VARIABLE, HOLD_VARIABLE, SEQUENCER_VARIABLE, SEVERAL_VARIABLE,
+};
 use crate::text::shell::quote;
 
 const SINGLE_VARIABLES: [&str; 4] = [
@@ -78,11 +84,14 @@ impl Locks {
             }
             Self::Several(_) | Self::Exclusive(..) => export_several(&self.sequencers(), command),
         }
+        command.env(HOLD_VARIABLE, process::id().to_string());
+        if let Err(reason) = self.export_all(command) {
+            export_incomplete(&reason, command);
+        }
     }
 
-    /// Puts these leases and all enclosing ones into the environment of `command`. An error says why that is not
-    /// possible; pass it to [`export_incomplete`].
-    pub(super) fn export_all(&self, command: &mut Command) -> Result<(), String> {
+    /// Puts these leases and all enclosing ones into the environment of `command`. An error says why that is not possible.
+    fn export_all(&self, command: &mut Command) -> Result<(), String> {
         let mut leases = outer_hold::all_leases().map_err(|variable| {
             format!("the inherited {variable} is not a valid list of leases")
         })?;
@@ -139,8 +148,21 @@ impl Locks {
     }
 }
 
+/// Starts a process that has the variables of the locks. The list of all leases never keeps it from starting.
+pub(super) fn spawn(command: &mut Command) -> io::Result<Child> {
+    match command.spawn() {
+        // The system also limits the arguments and the variables together.
+        Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => {
+            let reason = "the arguments and the environment leave no room for the leases";
+            export_incomplete(reason, command);
+            command.spawn()
+        }
+        result => result,
+    }
+}
+
 /// Marks the list of all leases as unusable, and warns of that. The command may not need the list, so it still starts.
-pub(super) fn export_incomplete(reason: &str, command: &mut Command) {
+fn export_incomplete(reason: &str, command: &mut Command) {
     command.env(ALL_VARIABLE, INCOMPLETE);
     let _ = console::warn([format!(
         "{ALL_VARIABLE} is set to `{INCOMPLETE}`, because {reason}\n  \

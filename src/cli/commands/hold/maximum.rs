@@ -13,9 +13,6 @@ const LONGEST: Duration = Duration::from_hours(365 * 24);
 /// With a shorter TTL, a busy machine or a failover would often cost the lock.
 const DEFAULT_TTL_MIN: Duration = Duration::from_secs(2);
 
-/// The time from SIGKILL to the release. In it, the watchdog of a nested `hold` kills its own command.
-pub(super) const RELEASE_DELAY: Duration = Duration::from_millis(100);
-
 pub(super) fn parse(text: &str) -> Result<Duration, String> {
     match duration::parse(text) {
         Ok(time) if (Duration::from_millis(TTL_MS_MIN)..=LONGEST).contains(&time) => Ok(time),

@@ -1,31 +1,30 @@
 //! `fencepost hold`: runs a command while holding a resource, several, a slot of a semaphore, or a shared lock.
 //!
-//! Three processes take part. This process acquires, renews and waits. The command runs in its own process
-//! group; Linux kills it when this process ends ([`exec`]), and this process ends the whole group before
-//! the lease can pass to another holder. The [`watchdog`] does the same if this process is stopped or killed:
-//! it knows the deadline of the lease, and notices immediately when this process exits. On a terminal, a
-//! fourth process helps with [`job_control`].
+//! This process acquires and renews. Its child, the [`watchdog`], is the parent of the command, and so knows all [`processes`] of
+//! the job. It ends them before the lease can pass to another holder, also if this process is stopped or killed. On a terminal, a
+//! further process helps with [`job_control`].
 //!
-//! [`request`] acquires the [`locks`]. The [`supervisor`] then watches the [`command`], the [`signals`], the lease and
-//! its [`maximum`]. It also waits for the processes that are [`remaining`] when the command exits. [`command_end`] reports
-//! the result, and [`lease_end`] deals with the lease afterwards.
+//! [`request`] acquires the [`locks`]. The [`supervisor`] then collects what the watchdog, the [`signals`] and the [`deadlines`]
+//! report, and [`phase`] has the rules for it. [`command_end`] words the result, and [`lease_end`] deals with the lease afterwards.
 
 mod blocked_signals;
-mod command;
 mod command_end;
+mod deadlines;
 mod exec;
 pub(crate) mod flock;
 mod grant_end;
+mod helper;
 mod job_control;
 mod lease_end;
 mod locks;
 mod maximum;
 mod nesting;
 mod orphans;
+mod phase;
 mod process_names;
-mod process_tag;
+mod process_tree;
+mod processes;
 mod relay;
-mod remaining;
 mod request;
 mod runnable;
 mod shared_lock;
@@ -37,16 +36,16 @@ mod watchdog;
 
 use std::{env, ffi::OsString, io::Write as _, time::Duration};
 
+use clap::Parser as _;
 use fencepost_core::{
     grant::Ttl,
     resource::{Holder, ResourceName},
     slew::SlewDetector,
 };
-use lease_end::JobEnd;
 use maximum::Maximum;
+use phase::Rules;
 use rustix::process::Signal;
 use signals::Signals;
-use supervisor::LeaseTimes;
 use terminal::Terminal;
 
 use crate::output::console;
@@ -54,9 +53,6 @@ use crate::output::exit::{self, Failure, HOLD_FAILED, HOLD_UNAVAILABLE, NOT_HELD
 use crate::session::caller::{self, Caller};
 use crate::session::{connection, tickets};
 use crate::text::duration;
-
-/// The name of the hidden command that runs the other processes.
-pub(crate) const HELPER: &str = "hold-helper";
 
 const AFTER_HELP: &str = "\
 fencepost acquires the lock, renews its lease while the command runs, and releases it when the command ends. The \
@@ -97,15 +93,20 @@ fencepost then releases the lock.
 
 fencepost forwards the signals that it receives to the command, except ignored ones, such as SIGHUP under nohup.
 
-If the command succeeds and leaves processes running, as `upload &` does, fencepost keeps the lock until they have \
-finished. It waits until --at-most, or else for 10 minutes; then it ends them and exits with 124. After a failure, \
-it waits only for --grace. It neither waits for daemons nor ends them.
+The job is the command and all its descendants, and fencepost keeps the lock until they are gone. A daemon is a \
+process that has its own session and whose parent has exited. What happens depends on how the command ends:
+  With 0: fencepost waits for the other processes, such as `upload &`, until --at-most, or else for 10 minutes. \
+It then ends them and exits with 124. Daemons stay.
+  With an error: the other processes are ended after --grace. Daemons stay.
+  By a crash, a signal other than SIGPIPE, or after a forwarded SIGTERM: the other processes are ended, and so \
+are daemons. Start a lasting service through the service manager.
+  Because fencepost stops it: all processes are ended, and the exit code is 124, even if the command exits with 0.
 
 On macOS, fencepost can end only the command's process group. A process that leaves this group, such as one that \
 a script starts with `timeout`, keeps running without the lock.
 
 If several machines start a job on the same schedule, use --at-least. Otherwise a short job can finish before a \
-machine with a late clock starts it, and so run twice. A job that fails releases the lock at once, so \
+machine with a late clock starts it, and so run twice. A job that fails or is cancelled releases the lock at once, so \
 that a retry can run it. A machine with a late clock may then also run it; --keep-after-failure prevents both. With \
 --exclusive, the minimum hold would block all shared commands, so put it on an outer plain hold of another name.
 
@@ -113,7 +114,7 @@ Exit codes: that of the command, or 128 + the signal that ended it. fencepost it
   121  Some processes of the command could not be ended.
   122  The cluster is unavailable. The command did not run.
   123  The lock was not granted. The command did not run.
-  124  The lease was lost, or the command or its remaining processes ran for too long.
+  124  fencepost has stopped the job, usually because its lease ran out or it ran for too long.
   125  Any other error occurred.
   126  The command cannot be run.
   127  The command was not found.
@@ -193,13 +194,18 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", value_parser = maximum::parse, allow_hyphen_values = true)]
     at_most: Option<Duration>,
 
+    /// After the command, end its remaining processes after --grace, and keep its exit code; for helpers that never
+    /// end, such as those of ssh
+    #[arg(long)]
+    end_remaining: bool,
+
     /// Exit with this code, and without a message, if another holder has the resource or has used the ticket
     /// [default: 123, with a message]
     #[arg(long, value_name = "CODE")]
     conflict_exit_code: Option<u8>,
 
     /// How long before the end of the lease or of --at-most the command gets SIGTERM, and how long its remaining
-    /// processes may run after it has failed; must be less than half of both the TTL and --at-most [default: a sixth
+    /// processes may run if it has failed; must be less than half of both the TTL and --at-most [default: a sixth
     /// of the shorter one, at most 5s]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
@@ -209,20 +215,15 @@ pub(crate) struct Args {
     command: Vec<OsString>,
 }
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct HelperArgs {
-    #[command(subcommand)]
-    helper: Helper,
-}
-
-#[derive(Debug, clap::Subcommand)]
+/// The other processes of `hold`.
+#[derive(Debug, clap::Parser)]
 enum Helper {
     #[command(name = exec::NAME)]
     Exec(exec::Args),
     #[command(name = relay::NAME)]
     Relay(relay::Args),
-    #[command(name = watchdog::NAME)]
-    Watchdog(watchdog::Args),
+    #[command(name = processes::WATCHDOG)]
+    Watchdog,
 }
 
 /// The exit code for wrong arguments. `hold` has its own, because the usual codes belong to its command.
@@ -232,12 +233,17 @@ pub(crate) fn usage_code(command: clap::Command) -> u8 {
     if is_hold { HOLD_FAILED } else { exit::USAGE }
 }
 
-pub(crate) fn run_helper(args: HelperArgs) -> exit::CommandResult {
-    match args.helper {
-        Helper::Exec(args) => exec::run(&args),
-        Helper::Relay(args) => relay::run(&args),
-        Helper::Watchdog(args) => watchdog::run(&args),
-    }
+/// Runs a helper, if this process is one. Each command waits for two helpers, so they do not build the tree of all commands.
+pub(crate) fn run_helper() -> Option<exit::CommandResult> {
+    env::args_os()
+        .nth(1)
+        .filter(|first| first == helper::HELPER)?;
+    Some(match Helper::try_parse_from(env::args_os().skip(1)) {
+        Ok(Helper::Exec(args)) => exec::run(&args),
+        Ok(Helper::Relay(args)) => relay::run(&args),
+        Ok(Helper::Watchdog) => watchdog::run(),
+        Err(error) => Err(Failure::new(HOLD_FAILED, error)),
+    })
 }
 
 pub(crate) fn run(mut args: Args, connection: &connection::Options) -> exit::CommandResult {
@@ -294,10 +300,7 @@ async fn hold(
     terminal: Option<Terminal>,
     signals: &mut Signals,
 ) -> Result<exit::CommandResult, Failure> {
-    let times = LeaseTimes {
-        ttl: args.lease().as_duration(),
-        grace: grace(&args)?,
-    };
+    let grace = grace(&args)?;
     check_combinations(&args)?;
     let _ = console::warn(shared_lock::warnings(&args));
     if args.resume.is_some()
@@ -324,17 +327,16 @@ async fn hold(
     };
     let client = &caller.client;
     tokio::spawn(SlewDetector::default().run(|slew| print_notice_in_background(slew.to_string())));
-    let held_since = client.now();
-    let maximum = Maximum::new(held_since, args.at_most);
-    let command = &args.command;
-    let outcome = supervisor::run(command, client, &locks, times, maximum, terminal, signals).await;
-    let end = match &outcome {
-        Ok(outcome) if outcome.has_failed => JobEnd::Failed,
-        Ok(_) => JobEnd::Succeeded,
-        Err(_) => JobEnd::StillRuns,
+    let rules = Rules {
+        grace,
+        maximum: Maximum::new(client.now(), args.at_most),
+        ends_remaining: args.end_remaining,
     };
-    let was_held = lease_end::end_leases(locks, end, held_since, &args, client, signals).await;
-    Ok(outcome.and_then(|outcome| outcome.result).and(was_held))
+    let (command, ttl) = (&args.command, args.lease().as_duration());
+    let (result, end) =
+        supervisor::run(command, client, &locks, ttl, rules, terminal, signals).await;
+    let was_held = lease_end::end_leases(locks, end, &args, client, signals).await;
+    Ok(result.and(was_held))
 }
 
 fn check_combinations(args: &Args) -> Result<(), Failure> {

@@ -1,49 +1,40 @@
-//! Reaps processes of the command whose parent has ended. Only Linux lets `hold` adopt them; elsewhere, init does.
+//! Adopts and reaps processes whose parent has ended. Only Linux lets a process adopt them; elsewhere, init does.
 
-#[cfg(not(target_os = "linux"))]
-pub(super) use elsewhere::{adopt, reap, reap_group};
-#[cfg(target_os = "linux")]
-pub(super) use linux::{adopt, reap, reap_group};
+use std::io;
 
+use rustix::{
+    io::Errno,
+    process::{Pid, WaitId, WaitIdOptions, waitid},
+};
+
+/// Makes this process a subreaper: the new parent of all orphans among its descendants.
+pub(super) fn adopt() -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
+    Ok(())
+}
+
+/// Whether this process has any child, also one that has exited and is not yet reaped.
+pub(super) fn has_children() -> bool {
+    let look = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    !matches!(waitid(WaitId::All, look), Err(Errno::CHILD))
+}
+
+/// Reaps children that have exited, which would otherwise stay as zombies. Other code waits for the `helpers`.
 #[cfg(target_os = "linux")]
-mod linux {
+pub(super) fn reap(helpers: &[Pid]) {
     use nix::sys::wait::{self, Id, WaitPidFlag};
-    use rustix::process::{Pid, WaitId, WaitIdOptions, getpid, set_child_subreaper, waitid};
-
-    const EXITED: WaitIdOptions = WaitIdOptions::EXITED.union(WaitIdOptions::NOHANG);
-
-    /// Makes this process the new parent of orphans.
-    pub(in crate::commands::hold) fn adopt() {
-        let _ = set_child_subreaper(Some(getpid()));
-    }
-
-    /// Reaps orphans that have exited, which would otherwise stay as zombies. `children` are the direct
-    /// children; other code waits for them.
-    pub(in crate::commands::hold) fn reap(children: &[Pid]) {
-        // `WNOWAIT` leaves the direct children to the code that waits for them.
-        let look = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-        while let Ok(exited) = wait::waitid(Id::All, look) {
-            let pid = exited.pid().and_then(|pid| Pid::from_raw(pid.as_raw()));
-            let Some(orphan) = pid.filter(|pid| !children.contains(pid)) else {
-                return;
-            };
-            let _ = waitid(WaitId::Pid(orphan), EXITED);
-        }
-    }
-
-    /// Reaps all members of a process group that have exited.
-    pub(in crate::commands::hold) fn reap_group(group: Pid) {
-        while let Ok(Some(_)) = waitid(WaitId::Pgid(Some(group)), EXITED) {}
+    // `WNOWAIT` leaves a helper to the code that waits for it.
+    let look = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    while let Ok(exited) = wait::waitid(Id::All, look) {
+        let pid = exited.pid().and_then(|pid| Pid::from_raw(pid.as_raw()));
+        let Some(orphan) = pid.filter(|pid| !helpers.contains(pid)) else {
+            return;
+        };
+        let exited = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
+        let _ = waitid(WaitId::Pid(orphan), exited);
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-mod elsewhere {
-    use rustix::process::Pid;
-
-    pub(in crate::commands::hold) fn adopt() {}
-
-    pub(in crate::commands::hold) fn reap(_children: &[Pid]) {}
-
-    pub(in crate::commands::hold) fn reap_group(_group: Pid) {}
-}
+pub(super) fn reap(_helpers: &[Pid]) {}

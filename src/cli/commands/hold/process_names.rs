@@ -1,16 +1,19 @@
 //! Names processes in messages. It shows no arguments, because they may contain secrets.
 
-use std::{fs, process::Command};
+use std::process::Command;
 
 use rustix::process::Pid;
+
+use super::process_tree;
 
 /// A longer list would hide the rest of its message.
 const NAMED_MAX: usize = 10;
 
 /// Returns a list such as `gzip 4711, sleep 4712`. Without `/proc`, `pids` is empty, and `ps` finds the members of `group`.
-pub(super) fn list(pids: &[Pid], group: Pid) -> String {
+pub(super) fn list(mut pids: Vec<Pid>, group: Pid) -> String {
+    pids.sort_by_key(|pid| pid.as_raw_pid());
     let mut names = match cfg!(target_os = "linux") {
-        true => pids.iter().copied().filter_map(from_proc).collect(),
+        true => pids.into_iter().map(from_proc).collect(),
         false => from_ps(group).unwrap_or_default(),
     };
     if names.is_empty() {
@@ -23,11 +26,10 @@ pub(super) fn list(pids: &[Pid], group: Pid) -> String {
     names.join(", ")
 }
 
-fn from_proc(pid: Pid) -> Option<String> {
-    let pid = pid.as_raw_nonzero();
-    let program = fs::read(format!("/proc/{pid}/comm")).ok()?;
-    let program = String::from_utf8_lossy(&program);
-    Some(format!("{} {pid}", program.trim_end()))
+/// The option `hidepid` hides the names of other users' processes.
+fn from_proc(pid: Pid) -> String {
+    let program = process_tree::name(pid).unwrap_or_else(|| "process".to_owned());
+    format!("{program} {}", pid.as_raw_pid())
 }
 
 fn from_ps(group: Pid) -> Option<Vec<String>> {

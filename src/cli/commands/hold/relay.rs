@@ -14,15 +14,16 @@ use std::{
 use rustix::process::{Pid, Signal, kill_current_process_group, kill_process};
 use tokio::{
     io::AsyncReadExt as _,
-    process::{Child, ChildStdout},
+    process::{Child, ChildStdout, Command},
 };
 
 use super::blocked_signals::{self, Sender, SignalReader};
-use super::command;
-use super::process_tag::ProcessTag;
+use super::helper;
 use super::signals::TERMINATING;
+use super::watchdog::Watchdog;
 use crate::os::parent_death;
 use crate::output::exit;
+use crate::session::outer_hold::HOLD_VARIABLE;
 
 pub(super) const NAME: &str = "relay";
 
@@ -46,6 +47,9 @@ pub(crate) struct Args {
     /// The process that started this one.
     #[arg(long)]
     parent: u32,
+    /// The process that forwards signals for the parent.
+    #[arg(long)]
+    watchdog: u32,
 }
 
 /// Writes one byte for each signal, its number.
@@ -58,10 +62,10 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
     let mut unconfirmed = None;
     loop {
         let (signal, sender) = reader.read()?;
-        let reported = if sender == Sender::Process(args.parent) {
-            if signal == END {
-                return Ok(());
-            }
+        if (signal, sender) == (END, Sender::Process(args.parent)) {
+            return Ok(());
+        }
+        let reported = if sender == Sender::Process(args.watchdog) {
             None
         } else if signal == CONFIRM {
             let confirmed = unconfirmed.take_if(|(_, earlier)| *earlier == sender);
@@ -81,7 +85,7 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
 /// Sends a signal of the terminal to the group of this process, so that an outer `hold` passes it on as well.
 pub(super) fn pass_to_own_group(signal: Signal) {
     let _ = kill_current_process_group(signal);
-    if TERMINATING.contains(&signal) && std::env::var_os(ProcessTag::VARIABLE).is_some() {
+    if TERMINATING.contains(&signal) && std::env::var_os(HOLD_VARIABLE).is_some() {
         let _ = kill_current_process_group(CONFIRM);
     }
 }
@@ -93,13 +97,13 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    /// Starts the relay in `group`, and waits until it receives signals.
-    pub(super) async fn start(group: Pid) -> io::Result<Self> {
+    /// Starts the relay in the group of the command, and waits until it receives signals.
+    pub(super) async fn start(watchdog: &Watchdog) -> io::Result<Self> {
         let parent = std::process::id().to_string();
-        let mut process = command::helper_command(&[NAME, "--parent", &parent])?
-            .process_group(group.as_raw_nonzero().get())
-            // It is killed and reaped with its group, and its id may then be reused.
-            .kill_on_drop(false)
+        let forwarder = watchdog.pid.as_raw_pid().to_string();
+        let arguments = [NAME, "--parent", &parent, "--watchdog", &forwarder];
+        let mut process = Command::from(helper::command(&arguments)?)
+            .process_group(watchdog.command.as_raw_pid())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -111,7 +115,7 @@ impl Relay {
     }
 
     pub(super) fn pid(&self) -> Option<Pid> {
-        command::pid_of(&self.process)
+        Pid::from_raw(self.process.id()?.cast_signed())
     }
 
     /// Waits for the next signal. Returns `None` when the relay has exited. This is cancel safe.

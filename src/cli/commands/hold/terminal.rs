@@ -1,6 +1,7 @@
 //! The controlling terminal. Only one process group, the foreground group, may read from it.
 
 use std::{
+    cell::OnceCell,
     io::{IsTerminal as _, stderr, stdin, stdout},
     os::fd::{AsFd as _, OwnedFd},
 };
@@ -9,7 +10,7 @@ use nix::unistd::getpgrp;
 use rustix::{
     fs::{FileType, Mode, OFlags, fstat, open},
     process::{Pid, Signal, getpid},
-    termios::{tcgetpgrp, tcsetpgrp},
+    termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp},
 };
 
 use crate::os::ignored_signals::is_ignored;
@@ -18,6 +19,8 @@ pub(super) struct Terminal {
     device: OwnedFd,
     /// The process group of `hold`.
     pub(super) job: Pid,
+    /// The modes, such as the echo, from when the command first got the terminal.
+    modes: OnceCell<Option<Termios>>,
 }
 
 impl Terminal {
@@ -31,7 +34,11 @@ impl Terminal {
             // A chroot may lack this file.
             Err(_) => stdin().as_fd().try_clone_to_owned().ok()?,
         };
-        let terminal = Self { device, job };
+        let terminal = Self {
+            device,
+            job,
+            modes: OnceCell::new(),
+        };
         terminal.foreground().map(|_| terminal)
     }
 
@@ -53,6 +60,21 @@ impl Terminal {
             .any(|kind| matches!(kind, FileType::Fifo | FileType::Socket));
         // The background jobs of scripts and of `xargs` share their group, and have another input.
         !has_pipe && (stdin().is_terminal() || self.job == getpid())
+    }
+
+    /// Puts the group of the `command` in the foreground if that of `hold` is there.
+    pub(super) fn give_to(&self, command: Pid) {
+        let modes = tcgetattr(&self.device).ok();
+        if self.transfer(self.job, command) {
+            self.modes.get_or_init(|| modes);
+        }
+    }
+
+    /// Undoes the modes that the command has set, as a shell does after a signal has ended its job.
+    pub(super) fn restore_modes(&self) {
+        if let Some(Some(modes)) = self.modes.get() {
+            let _ = tcsetattr(&self.device, OptionalActions::Now, modes);
+        }
     }
 
     /// Puts `to` in the foreground if `from` is there, and returns whether it did. SIGTTOU must be blocked or ignored,
