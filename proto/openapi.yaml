@@ -265,7 +265,9 @@ components:
         application/json:
           schema: { $ref: "#/components/schemas/Failure" }
     AtLimit:
-      description: "`OVERLOADED`, `DISK_FULL` or `LIMIT`. The last can be final for a `request_id`, so a later try needs a new one."
+      description: >-
+        `OVERLOADED`, `DISK_FULL` or `LIMIT`. The last can be final for a `request_id`, so a later try needs a new one.
+        `acquire` also gets `LIMIT` for a part of a shared lock, while a plain lock of that name is in use.
       headers:
         Retry-After: { $ref: "#/components/headers/RetryAfter" }
       content:

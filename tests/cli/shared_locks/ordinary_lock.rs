@@ -1,4 +1,4 @@
-//! A plain `hold` or `acquire` fails while a shared lock of the same name is in use.
+//! A plain `hold` or `acquire` and a shared lock of the same name do not run together.
 
 use super::expect_with_node;
 
@@ -25,6 +25,24 @@ async fn a_plain_request_fails_and_does_not_count_as_busy() {
         ),
     ])
     .await;
+}
+
+#[tokio::test]
+async fn a_shared_request_is_unavailable_and_does_not_count_as_busy() {
+    let scripts = ["--shared", "--exclusive", "--shared --wait 1s"].map(|side| {
+        format!(
+            "fencepost acquire $R --ttl 10m; fencepost hold $R {side} --timeout 3s --conflict-exit-code 0 -- true"
+        )
+    });
+    let refusal = "is in use as a plain lock";
+    expect_with_node(&scripts.each_ref().map(|it| (it.as_str(), 122, refusal))).await;
+}
+
+#[tokio::test]
+async fn a_shared_job_starts_after_the_plain_one() {
+    let script = "fencepost hold $R -- sh -c 'sleep 2; touch $R.done' & has 'is held'
+        fencepost hold $R --shared --wait 1m -- ls $R.done";
+    expect_with_node(&[(script, 0, ".done")]).await;
 }
 
 #[tokio::test]
