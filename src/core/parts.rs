@@ -1,5 +1,5 @@
-//! The names of the resources that clients build a shared lock from. Nodes and clients of all languages and versions
-//! must agree on them. This is not a stable interface.
+//! The names of the resources that clients build a shared lock or a semaphore from. Nodes and clients of all languages
+//! and versions must agree on them. This is not a stable interface.
 
 use crate::limits::RESOURCE_NAME_CHARS_MAX;
 
@@ -8,6 +8,9 @@ pub const SHARED_SLOTS: u32 = 256;
 
 /// A longer name leaves no room for the names of the slots.
 pub const SHARED_NAME_CHARS_MAX: usize = RESOURCE_NAME_CHARS_MAX - "/shared/255".len();
+
+/// The most slots of a semaphore.
+pub const SEMAPHORE_SLOTS_MAX: u32 = 64;
 
 /// A side of a shared lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -196,7 +196,7 @@ async fn wait_does_not_report_a_held_resource_without_an_answer() {
 #[tokio::test]
 async fn a_wait_that_ends_during_an_outage_reports_the_outage() {
     let node = FakeNode::start(|call, before| match (call, before) {
-        ("status", _) | ("inspect", 0) => Action::Answer,
+        ("status", _) | ("describe", 0) => Action::Answer,
         _ => Action::Fail(Failure::new(Reason::NoLeader, "no leader")),
     })
     .await;

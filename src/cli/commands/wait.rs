@@ -13,7 +13,7 @@ use crate::session::permissions;
 use crate::text::duration;
 use crate::text::shell::quote;
 
-/// The delay before another lookup during an outage.
+/// The delay before another lookup during an outage, or while there is nothing that the caller may watch.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// How long the cluster may take to answer the last lookup, after the time is up.
@@ -24,8 +24,7 @@ const LAST_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 A resource is free when it has no holder and no waiters. This command does not acquire it, so another client \
 may have it again when the command returns. To get the resource yourself, use `fencepost acquire --wait`.
 
-The command also waits until a semaphore or a shared lock of this name has no holders and no waiters. With access \
-control, it sees them only if you may read RESOURCE/.
+The command also waits until a semaphore or a shared lock of this name has no holders and no waiters.
 
 Once the cluster has answered, the command keeps waiting through elections and outages. Exit code 3: the \
 resource was not free within the given time. Exit code 4: the cluster did not answer at the start, or within 2 s \
@@ -45,10 +44,12 @@ pub(crate) struct Args {
 
 /// What one lookup has found.
 enum Lookup {
-    /// The note says what the caller may not read.
+    /// The note says what the caller may not read, if the nodes are too old to report parts in use.
     Free { note: Option<String> },
     /// This resource has a holder or a waiter: the name itself, or one of its parts.
     Busy(ResourceName),
+    /// A part is in use that the caller may not read.
+    Hidden,
 }
 
 pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
@@ -74,7 +75,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
             let text = format!("{name} is free.\n\n{}", note.unwrap_or_default());
             caller.print(&text, &answer("free"))
         }
-        Some(Ok(Lookup::Busy(_))) => {
+        Some(Ok(Lookup::Busy(_) | Lookup::Hidden)) => {
             let failure = Failure::new(REFUSED, format!("{name} was not free within {within}"))
                 .hint(format!("`fencepost inspect {name}` shows who holds it."));
             caller.refuse(failure, &answer("not_free"))
@@ -106,6 +107,11 @@ async fn wait(
                 *has_answered = true;
                 caller.client.wait_until_free(&resource).await
             }
+            Ok(Lookup::Hidden) => {
+                *has_answered = true;
+                tokio::time::sleep(RETRY_DELAY).await;
+                Ok(())
+            }
             Ok(free) => return Ok(free),
             Err(error) => Err(error),
         };
@@ -120,16 +126,20 @@ async fn wait(
 }
 
 async fn look_up(caller: &Caller, name: &ResourceName) -> Result<Lookup, Error> {
-    let lock = caller.client.inspect(name).await?;
-    if lock.grant.is_some() || lock.queue > 0 {
+    let details = caller.client.describe(name, 1, None).await?;
+    if details.lock.grant.is_some() || details.lock.queue > 0 {
         return Ok(Lookup::Busy(name.clone()));
+    }
+    if details.parts_in_use == Some(false) {
+        return Ok(Lookup::Free { note: None });
     }
     let identity = permissions::identity(&caller.client, caller.has_tls).await?;
     let parts = Parts::read(&caller.client, identity.as_ref(), name).await?;
-    Ok(match parts.busy_resource() {
-        Some(part) => Lookup::Busy(part.clone()),
-        None => Lookup::Free {
-            note: unreadable_note(identity.as_ref(), name),
+    Ok(match (parts.busy_resource(), details.parts_in_use) {
+        (Some(part), _) => Lookup::Busy(part.clone()),
+        (None, Some(_)) => Lookup::Hidden,
+        (None, None) => Lookup::Free {
+            note: unreadable_note(identity.as_ref(), name, None),
         },
     })
 }

@@ -52,6 +52,9 @@ pub struct LockDetails {
     pub next: Option<String>,
     /// The leader's wall clock, in milliseconds since 1970. Compute ages from it.
     pub now_unix_ms: u64,
+    /// Whether the semaphore or the shared lock of this name has a holder or a waiter, even if the caller may not read
+    /// them. `None` from nodes of 0.2.0 and older.
+    pub parts_in_use: Option<bool>,
 }
 
 /// One page of held locks.
@@ -119,6 +122,7 @@ impl Client {
                 waiters: waiters.collect::<Result<_, _>>()?,
                 next: next_page(response.next_page_token),
                 now_unix_ms: response.now_unix_ms,
+                parts_in_use: response.parts_in_use,
             })
         };
         self.call::<Describe, _>(request, decode).await

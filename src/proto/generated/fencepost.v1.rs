@@ -4507,6 +4507,10 @@ pub struct DescribeResponse {
     pub next_page_token: ::prost::alloc::string::String,
     #[prost(uint64, tag = "5")]
     pub now_unix_ms: u64,
+    /// Whether the semaphore or the shared lock of this name has a holder or a waiter. The caller needs no right to read
+    /// their resources. Absent if a node of 0.2.0 or older has answered or forwarded the call.
+    #[prost(bool, optional, tag = "6")]
+    pub parts_in_use: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListLocksRequest {

@@ -52,9 +52,15 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     }
     let lock = QueuedLock::read(client, name).await.map_err(report)?;
     let parts = Parts::read(client, identity, name).await.map_err(report)?;
+    // A part that the caller can see explains why the cluster reports one.
+    let unexplained = lock
+        .parts_in_use
+        .filter(|_| parts.busy_resource().is_none());
+    let note = unreadable_note(identity, name, unexplained);
+    let has_hidden_part = note.is_some() && unexplained == Some(true);
     let json = InspectJson {
         resource: name.as_str(),
-        free: lock.grant.is_none() && parts.busy_resource().is_none(),
+        free: lock.grant.is_none() && parts.busy_resource().is_none() && !has_hidden_part,
         queue: lock.waiters.len(),
         grant: lock.grant.as_ref().map(GrantJson::new),
         waiters: lock.waiters.iter().map(WaiterJson::new).collect(),
@@ -62,13 +68,13 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         shared_lock: parts.shared_lock.as_ref().map(SharedLockJson::new),
     };
     let mut sections = parts::sections(name, &parts);
-    sections.push(match sections.is_empty() {
+    sections.push(match sections.is_empty() && !has_hidden_part {
         true => lock.summary(name),
         false => format!("The ordinary lock {}", lock.summary(name)),
     });
     let mut details = lock.queue_table();
     if lock.grant.is_none() {
-        details.extend(unreadable_note(identity, name));
+        details.extend(note);
     }
     sections.push(details);
     caller.print(&sections.join("\n\n"), &json)

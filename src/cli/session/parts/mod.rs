@@ -47,19 +47,28 @@ impl Parts {
     }
 }
 
-/// Says that "free" does not cover all parts of `name`, if the caller may not read them.
+/// Names the right that the caller lacks to see the parts of `name`, unless the cluster has said that none is in use.
 pub(crate) fn unreadable_note(
     identity: Option<&CallerIdentity>,
     name: &ResourceName,
+    parts_in_use: Option<bool>,
 ) -> Option<String> {
     let prefix = SharedLockNames::new(name).ok()?.prefix();
     let kinds = match may_read(identity, &slots_prefix(name)) {
         true => "a shared lock",
         false => "a semaphore or a shared lock",
     };
-    (!may_read(identity, &prefix)).then(|| {
-        format!("To see whether {kinds} of this name is in use, you need `read = [\"{prefix}\"]`.")
-    })
+    let rule = format!("you need `read = [\"{prefix}\"]`");
+    match parts_in_use {
+        _ if may_read(identity, &prefix) => None,
+        Some(false) => None,
+        Some(true) => Some(format!(
+            "The name is in use as {kinds}. To see its holders, {rule}."
+        )),
+        None => Some(format!(
+            "To see whether {kinds} of this name is in use, {rule}."
+        )),
+    }
 }
 
 /// Returns the grants of the resources that consist of `prefix` and a number below `slots`. Ordinary locks with this

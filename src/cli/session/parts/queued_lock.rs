@@ -13,6 +13,8 @@ pub(crate) struct QueuedLock {
     pub(crate) waiters: Vec<Waiter>,
     /// The leader's clock. Ages from the clock of this machine could be wrong.
     pub(crate) now_unix_ms: u64,
+    /// As in [`fencepost::LockDetails`].
+    pub(crate) parts_in_use: Option<bool>,
 }
 
 impl QueuedLock {
@@ -35,6 +37,7 @@ impl QueuedLock {
             grant: first.lock.grant,
             waiters,
             now_unix_ms: first.now_unix_ms,
+            parts_in_use: first.parts_in_use,
         })
     }
 }

@@ -1,13 +1,11 @@
 //! Who holds the slots of a semaphore, and how many callers wait for one.
 
 use fencepost::{CallerIdentity, Client, Error, LiveGrant};
+use fencepost_core::parts::SEMAPHORE_SLOTS_MAX;
 use fencepost_core::resource::ResourceName;
 
 use super::list_numbered;
 use crate::session::permissions::may_read;
-
-/// The most slots of a semaphore.
-const SLOTS_MAX: u32 = 64;
 
 /// A page for all slots, and the queue lock.
 const PAGE_SIZE: u32 = 100;
@@ -60,5 +58,5 @@ pub(crate) async fn list_slots(
     client: &Client,
     name: &ResourceName,
 ) -> Result<Vec<LiveGrant>, Error> {
-    list_numbered(client, &slots_prefix(name), SLOTS_MAX, PAGE_SIZE).await
+    list_numbered(client, &slots_prefix(name), SEMAPHORE_SLOTS_MAX, PAGE_SIZE).await
 }

@@ -7,16 +7,12 @@
 
 use std::time::{Duration, Instant};
 
-use fencepost_core::{
-    grant::GrantStage,
-    parts::{SHARED_NAME_CHARS_MAX, SHARED_SLOTS, shared_lock_of},
-    resource::ResourceName,
-};
+use fencepost_core::{grant::GrantStage, parts::shared_lock_of, resource::ResourceName};
 use fencepost_issuer::{Acquire, Machine, Replica};
 use fencepost_proto::failure::{Failure, Reason};
 
 use super::{Admission, quotas::is_known};
-use crate::api::base::CallError;
+use crate::api::base::{CallError, parts::is_shared_lock_in_use};
 
 /// When to retry a request for a shared lock. Each refusal costs the leader a round trip to its followers.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -83,34 +79,4 @@ fn is_plain_lock_in_use(machine: &Machine, name: &str) -> bool {
         grant.is_some_and(|it| it.stage != GrantStage::Finished) || machine.queue_len(&resource) > 0
     };
     shared_lock_of(name).is_none() && ResourceName::new(name).is_ok_and(is_in_use)
-}
-
-/// Returns whether a resource of the shared lock `name` has a grant or a waiter. Usually no lock is below a name, and
-/// the first search shows that.
-fn is_shared_lock_in_use(machine: &Machine, name: &str) -> bool {
-    if !has_any(machine, &[name, "/"].concat()) || name.chars().count() > SHARED_NAME_CHARS_MAX {
-        return false;
-    }
-    let slots = [name, "/shared/"].concat();
-    is_taken(machine, [name, "/exclusive"].concat())
-        || (has_any(machine, &slots) && (0..10).any(|digit| has_slot(machine, &slots, digit)))
-}
-
-/// Returns whether a slot whose number begins with the digits of `slot` is taken. It searches digit by digit, because
-/// any number of ordinary locks may have the prefix of the slots.
-fn has_slot(machine: &Machine, prefix: &str, slot: u32) -> bool {
-    let resource = format!("{prefix}{slot}");
-    let mut longer = (slot * 10..slot * 10 + 10).filter(|next| (10..SHARED_SLOTS).contains(next));
-    has_any(machine, &resource)
-        && (is_taken(machine, resource) || longer.any(|next| has_slot(machine, prefix, next)))
-}
-
-/// Returns whether a resource whose name starts with `prefix` has a grant or a waiter.
-fn has_any(machine: &Machine, prefix: &str) -> bool {
-    machine.count_grants(prefix, 1) > 0 || machine.queue_lens(prefix).next().is_some()
-}
-
-fn is_taken(machine: &Machine, resource: String) -> bool {
-    ResourceName::new(resource)
-        .is_ok_and(|it| machine.inspect(&it).is_some() || machine.queue_len(&it) > 0)
 }

@@ -6,6 +6,7 @@
 pub(super) mod deadline;
 mod error;
 mod node;
+pub(super) mod parts;
 pub(super) mod validate;
 
 pub(super) use error::{

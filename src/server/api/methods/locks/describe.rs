@@ -8,7 +8,7 @@ use fencepost_proto::{failure::Failure, v1};
 
 use crate::{
     api::{
-        base::{CallError, validate},
+        base::{CallError, parts, validate},
         methods::{Backend, Execution, Method},
     },
     clock,
@@ -87,7 +87,8 @@ impl Method for Describe {
 }
 
 fn page(replica: &Replica, wanted: &ValidatedDescribe, now: Instant) -> v1::DescribeResponse {
-    let waits = replica.machine().waits_for(&wanted.resource);
+    let (machine, name) = (replica.machine(), wanted.resource.as_str());
+    let waits = machine.waits_for(&wanted.resource);
     let queue: Vec<_> = waits.zip(1..).collect();
     let last_listed = wanted.after.and_then(|after| {
         let mut indexes = queue.iter().map(|((_, index), _)| *index);
@@ -105,6 +106,10 @@ fn page(replica: &Replica, wanted: &ValidatedDescribe, now: Instant) -> v1::Desc
         lock: Some(lock_message(replica, &wanted.resource, now)),
         waiters: waiters.collect(),
         next_page_token: next.map(QueueCursor::token).unwrap_or_default(),
+        parts_in_use: Some(
+            parts::is_shared_lock_in_use(machine, name)
+                || parts::is_semaphore_in_use(machine, name),
+        ),
         ..Default::default()
     }
 }
