@@ -2,20 +2,32 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use rand::rngs::StdRng;
-use rand::{Rng as _, RngExt as _, SeedableRng as _};
+use rand::rngs::{StdRng, SysRng};
+use rand::{Rng as _, RngExt as _, SeedableRng as _, TryRng as _};
 
-pub(crate) struct Rng(Mutex<StdRng>);
+pub(crate) struct Rng {
+    generator: Mutex<StdRng>,
+    has_fixed_seed: bool,
+}
 
 impl Rng {
     /// Seeds the generator with `seed`, which makes a simulation repeatable, or from the operating system.
     pub(crate) fn new(seed: Option<u64>) -> Self {
-        let generator = seed.map_or_else(rand::make_rng, StdRng::seed_from_u64);
-        Self(Mutex::new(generator))
+        let from_system = || StdRng::from_seed(system_bytes());
+        Self {
+            generator: Mutex::new(seed.map_or_else(from_system, StdRng::seed_from_u64)),
+            has_fixed_seed: seed.is_some(),
+        }
     }
 
     /// 128 random bits. Two requests never have the same ones.
+    ///
+    /// A fork or a restored snapshot copies every generator in the process. Two copies that sent the same request would
+    /// both get its grant, so each id comes from the operating system.
     pub(crate) fn request_id(&self) -> [u8; 16] {
+        if !self.has_fixed_seed {
+            return system_bytes();
+        }
         let mut bytes = [0; 16];
         self.generator().fill_bytes(&mut bytes);
         bytes
@@ -33,8 +45,18 @@ impl Rng {
 
     fn generator(&self) -> MutexGuard<'_, StdRng> {
         // A generator has no intermediate state that a panic in another thread could leave behind.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.generator
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn system_bytes<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    SysRng
+        .try_fill_bytes(&mut bytes)
+        .expect("the operating system provides random bytes");
+    bytes
 }
 
 #[cfg(test)]
@@ -47,7 +69,15 @@ mod tests {
             Rng::new(Some(7)).request_id(),
             Rng::new(Some(7)).request_id()
         );
-        assert_ne!(Rng::new(None).request_id(), Rng::new(None).request_id());
+    }
+
+    #[test]
+    fn copies_of_a_process_get_different_ids() {
+        let [parent, child] = [(); 2].map(|()| Rng::new(None));
+        for copy in [&parent, &child] {
+            *copy.generator() = StdRng::seed_from_u64(7);
+        }
+        assert_ne!(parent.request_id(), child.request_id());
     }
 
     #[test]
