@@ -134,7 +134,7 @@ async fn the_log_has_the_changes_of_operators_and_a_mass_revocation_does_not_flo
     .await;
     for token in 1..=300 {
         let token = token.to_string().parse().unwrap();
-        client.revoke(&resource, token, None).await.unwrap();
+        client.revoke_now(&resource, token, None).await.unwrap();
     }
     client.raise_floor(7).await.unwrap();
 

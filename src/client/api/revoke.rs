@@ -80,22 +80,22 @@ impl Client {
     /// # Errors
     ///
     /// The call is safe to repeat.
-    pub async fn revoke(
+    pub async fn revoke_now(
         &self,
         resource: &ResourceName,
         token: TokenValue,
         reason: Option<&RevokeReason>,
     ) -> Result<RevokeOutcome, Error> {
-        let report = self.revoke_with_report(resource, token, reason).await?;
+        let report = self.revoke_now_with_report(resource, token, reason).await?;
         Ok(report.outcome)
     }
 
-    /// As [`revoke`](Self::revoke), but also says whether the grant was revoked before.
+    /// As [`revoke_now`](Self::revoke_now), but also says whether the grant was revoked before.
     ///
     /// # Errors
     ///
     /// The call is safe to repeat.
-    pub async fn revoke_with_report(
+    pub async fn revoke_now_with_report(
         &self,
         resource: &ResourceName,
         token: TokenValue,

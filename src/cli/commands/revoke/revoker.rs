@@ -24,7 +24,7 @@ impl Revoker<'_> {
     ) -> Result<RevokeReport, Error> {
         let Self { now, reason } = self;
         match now {
-            true => client.revoke_with_report(resource, token, reason).await,
+            true => client.revoke_now_with_report(resource, token, reason).await,
             false => client.begin_revocation(resource, token, reason).await,
         }
     }
