@@ -13,6 +13,7 @@ use tower::service_fn;
 
 use crate::{
     BoxError,
+    lookups::{Lookups, OF_PROCESS},
     name::Name,
     now,
     race::{Handshake, Plain, open, race},
@@ -48,13 +49,19 @@ struct Connected {
 
 impl Dialer {
     /// A dialer for the host and the port of `endpoint`. A connection may take `timeout`, including its handshake.
-    /// Before that, it waits up to `timeout` if the name has no address yet.
+    /// Before that, it waits up to `timeout` if the name has no address yet. All such dialers of a process share their lookups.
     #[must_use]
     pub fn new(endpoint: &Endpoint, timeout: Duration) -> Self {
+        Self::with_lookups(endpoint, timeout, &OF_PROCESS)
+    }
+
+    /// Like [`Self::new`], with the lookups of one client.
+    #[must_use]
+    pub fn with_lookups(endpoint: &Endpoint, timeout: Duration, lookups: &Lookups) -> Self {
         let uri = endpoint.uri();
         let (host, port) = (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(80));
         let address = format!("{host}:{port}");
-        let target = match Name::of(&address) {
+        let target = match lookups.name(&address) {
             Some(name) => Target::Name(name),
             None => Target::Ip(address.parse().expect("any other address is a name")),
         };

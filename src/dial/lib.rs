@@ -2,7 +2,7 @@
 //!
 //! A DNS lookup may be slow, fail for a while, be out of date, or return several addresses.
 //!
-//! * The process remembers the last addresses of each name. A new connection starts a lookup, but uses these addresses
+//! * [`Lookups`] remembers the last addresses of each name. A new connection starts a lookup, but uses these addresses
 //!   if the lookup is slow or fails. Newer ones join the attempt as soon as they arrive.
 //! * A lookup runs on its own thread, one at a time for each name. No timeout cancels it, and it delays neither the
 //!   shutdown of a runtime nor the exit of the process.
@@ -14,6 +14,7 @@
 
 mod address;
 mod dialer;
+mod lookups;
 mod name;
 mod race;
 mod silence;
@@ -27,34 +28,33 @@ use std::net::SocketAddr;
 
 pub use address::split_address;
 pub use dialer::Dialer;
+pub use lookups::Lookups;
 pub use race::Handshake;
 #[doc(hidden)]
 pub use silence::SilenceLimit;
 
-use name::Name;
+use lookups::OF_PROCESS;
 
 /// The error of a connection, as tonic takes it.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Says how DNS may have kept a call from reaching `address`: a lookup has failed, or is slow. `None` if DNS works, or
-/// if the host is an IP address.
+/// [`Lookups::problem`], for the dialers of [`Dialer::new`].
 #[must_use]
 pub fn dns_problem(address: &str) -> Option<String> {
-    Name::of(address)?.problem()
+    OF_PROCESS.problem(address)
 }
 
-/// The last known IP addresses of `address`; none before the first answer. Starts a lookup, but does not wait for it.
+/// [`Lookups::known_addresses`], for the dialers of [`Dialer::new`].
 pub fn known_addresses(address: &str) -> Vec<SocketAddr> {
-    let Some(name) = Name::of(address) else {
-        return Vec::from_iter(address.parse().ok());
-    };
-    name.refresh();
-    name.addresses()
+    OF_PROCESS.known_addresses(address)
 }
 
 /// Reports that the wrong server has answered at `address`. New connections try its other IP addresses first.
 pub fn avoid_first_address(address: &str) {
-    if let Some((name, first)) = Name::of(address).zip(known_addresses(address).first()) {
+    if let Some((name, first)) = OF_PROCESS
+        .name(address)
+        .zip(known_addresses(address).first())
+    {
         name.try_last(*first);
     }
 }

@@ -1,11 +1,10 @@
-//! What the process knows about each DNS name, and the threads that look names up.
+//! What is known about one DNS name, and the threads that look it up.
 
 use std::{
-    collections::BTreeMap,
     io,
-    net::{SocketAddr, ToSocketAddrs},
+    net::SocketAddr,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     thread,
@@ -29,14 +28,8 @@ const HEAD_START: Duration = Duration::from_millis(20);
 /// A lookup that takes longer is named in errors.
 const SLOW_LOOKUP: Duration = Duration::from_millis(250);
 
-/// Responses can contain any number of names. At this limit, the process forgets those without a channel or a lookup.
-const NAMES_MAX: usize = 1_024;
-
 /// The system's resolver cannot be interrupted, so each lookup that hangs keeps a thread.
 const THREADS_MAX: usize = 64;
-
-static NAMES: Mutex<BTreeMap<String, Arc<Name>>> = Mutex::new(BTreeMap::new());
-static THREADS: AtomicUsize = AtomicUsize::new(0);
 
 type Resolver = Box<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
 
@@ -44,6 +37,8 @@ type Resolver = Box<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
 pub(crate) struct Name {
     address: String,
     resolver: Resolver,
+    /// The lookups in progress, of this name and of those that share its limit.
+    threads: Arc<AtomicUsize>,
     state: watch::Sender<State>,
 }
 
@@ -60,25 +55,11 @@ struct State {
 }
 
 impl Name {
-    /// The shared entry for `address`; `None` if its host is an IP address.
-    pub(crate) fn of(address: &str) -> Option<Arc<Self>> {
-        if address.parse::<SocketAddr>().is_ok() {
-            return None;
-        }
-        let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
-        if names.len() >= NAMES_MAX && !names.contains_key(address) {
-            names.retain(|_, name| Arc::strong_count(name) > 1);
-        }
-        let system = |address: &str| Ok(address.to_socket_addrs()?.collect());
-        let name = names.entry(address.to_owned());
-        let name = name.or_insert_with(|| Self::new(address, Box::new(system)));
-        Some(Arc::clone(name))
-    }
-
-    pub(crate) fn new(address: &str, resolver: Resolver) -> Arc<Self> {
+    pub(crate) fn new(address: &str, resolver: Resolver, threads: Arc<AtomicUsize>) -> Arc<Self> {
         Arc::new(Self {
             address: address.to_owned(),
             resolver,
+            threads,
             state: watch::Sender::default(),
         })
     }
@@ -117,7 +98,7 @@ impl Name {
     }
 
     fn spawn_lookup(self: &Arc<Self>) -> io::Result<()> {
-        let (name, slot) = (Arc::clone(self), ThreadSlot::take()?);
+        let (name, slot) = (Arc::clone(self), ThreadSlot::take(&self.threads)?);
         let look_up = move || {
             name.record((name.resolver)(&name.address));
             drop(slot);
@@ -194,11 +175,12 @@ impl Name {
     }
 }
 
-struct ThreadSlot;
+struct ThreadSlot(Arc<AtomicUsize>);
 
 impl ThreadSlot {
-    fn take() -> io::Result<Self> {
-        let (taken, slot) = (THREADS.fetch_add(1, Ordering::Relaxed), Self);
+    fn take(threads: &Arc<AtomicUsize>) -> io::Result<Self> {
+        let taken = threads.fetch_add(1, Ordering::Relaxed);
+        let slot = Self(Arc::clone(threads));
         match taken < THREADS_MAX {
             true => Ok(slot),
             false => Err(io::Error::other(format!(
@@ -210,6 +192,6 @@ impl ThreadSlot {
 
 impl Drop for ThreadSlot {
     fn drop(&mut self) {
-        THREADS.fetch_sub(1, Ordering::Relaxed);
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

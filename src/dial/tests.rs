@@ -40,7 +40,7 @@ impl Dns {
             count.fetch_add(1, Ordering::Relaxed);
             receiver.lock().unwrap().recv().map_err(io::Error::other)?
         };
-        let name = Name::new("node.test:7100", Box::new(resolver));
+        let name = Name::new("node.test:7100", Box::new(resolver), Arc::default());
         Self {
             name,
             answers,

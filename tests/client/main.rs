@@ -11,6 +11,7 @@ mod deadlines;
 mod discovery;
 mod effects;
 mod hold;
+mod lookups;
 mod members;
 mod one_effect;
 mod pipeline;

@@ -44,11 +44,12 @@ impl ClientState {
             member_lists,
             ..
         } = &mut *view;
-        // The process may remember an address from the time when the name stood for another cluster.
+        // The client may remember an address from the time when the name stood for another cluster.
         let chooses_cluster = cluster.is_none() && self.options.cluster.is_none();
         if chooses_cluster && self.connections.may_be_misdirected(address, sent) {
             self.connections.leave(address, sent, now);
-            return Err(unconfirmed_address(address));
+            let dns = self.connections.dns_problem(address);
+            return Err(unconfirmed_address(address, dns));
         }
         let error =
             match known_cluster::check_header(cluster, self.options.cluster, header, address) {
@@ -303,8 +304,7 @@ fn bad_header(address: &Address, detail: &str, next: NextStep) -> AttemptError {
     }
 }
 
-fn unconfirmed_address(address: &Address) -> AttemptError {
-    let dns = fencepost_dial::dns_problem(address.as_str());
+fn unconfirmed_address(address: &Address, dns: Option<String>) -> AttemptError {
     AttemptError {
         cause: Cause::Unreachable {
             address: address.clone(),

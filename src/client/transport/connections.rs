@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fencepost_dial::{Dialer, SilenceLimit};
+use fencepost_dial::{Dialer, Lookups, SilenceLimit};
 use tokio::runtime::{self, Handle};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
@@ -62,6 +62,7 @@ pub(crate) struct Connections {
     uses_streams: bool,
     tls: Option<ClientTls>,
     access_token: AccessToken,
+    lookups: Lookups,
     pools: Mutex<Pools>,
 }
 
@@ -113,6 +114,7 @@ impl Connections {
             uses_streams: options.single_calls == Ok(false),
             tls,
             access_token,
+            lookups: Lookups::default(),
             pools: Mutex::default(),
         }
     }
@@ -205,17 +207,22 @@ impl Connections {
         })
     }
 
+    /// Says that a lookup of `address` has failed or is slow, if so.
+    pub(crate) fn dns_problem(&self, address: &Address) -> Option<String> {
+        self.lookups.problem(address.as_str())
+    }
+
     /// Says why DNS has given no IP address for `address` so far; `None` if there is one.
     pub(crate) fn missing_address(&self, address: &Address) -> Option<String> {
-        let problem = fencepost_dial::dns_problem(address.as_str())?;
-        let known = fencepost_dial::known_addresses(address.as_str());
+        let problem = self.dns_problem(address)?;
+        let known = self.lookups.known_addresses(address.as_str());
         known.is_empty().then_some(problem)
     }
 
     /// Starts the DNS lookups of nodes that the client may need in a failover.
     pub(crate) fn look_up(&self, addresses: &[Address]) {
         for address in addresses.iter().filter(|_| self.connector.is_none()) {
-            fencepost_dial::known_addresses(address.as_str());
+            self.lookups.known_addresses(address.as_str());
         }
     }
 
@@ -274,8 +281,8 @@ impl Connections {
             // Responses to cancelled calls must not close the connection for the others.
             .http2_max_local_error_reset_streams(None);
         let silence_limit = SilenceLimit::new(PING_INTERVAL, PING_TIMEOUT);
-        let dialer =
-            Dialer::new(&endpoint, self.connect_timeout).with_silence_limit(silence_limit.clone());
+        let dialer = Dialer::with_lookups(&endpoint, self.connect_timeout, &self.lookups)
+            .with_silence_limit(silence_limit.clone());
         let connect_to = |endpoint: Endpoint| {
             let (tls, connector) = (self.tls.clone(), self.connector.clone());
             let (dialer, access_token) = (dialer.clone(), self.access_token.clone());
