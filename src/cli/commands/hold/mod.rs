@@ -94,13 +94,15 @@ fencepost then releases the lock.
 fencepost forwards the signals that it receives to the command, except ignored ones, such as SIGHUP under nohup.
 
 The job is the command and all its descendants, and fencepost keeps the lock until they are gone. A daemon is a \
-process that has its own session and whose parent has exited. What happens depends on how the command ends:
-  With 0: fencepost waits for the other processes, such as `upload &`, until --at-most, or else for 10 minutes. \
-It then ends them and exits with 124. Daemons stay.
-  With an error: the other processes are ended after --grace. Daemons stay.
-  By a crash, a signal other than SIGPIPE, or after a forwarded SIGTERM: the other processes are ended, and so \
-are daemons. Start a lasting service through the service manager.
-  Because fencepost stops it: all processes are ended, and the exit code is 124, even if the command exits with 0.
+process that has its own session and whose parent has exited.
+
+If the command succeeds and leaves processes running, as `upload &` does, fencepost waits for them until --at-most, or \
+else for 10 minutes; then it ends them and exits with 124. After an error, it waits only for --grace. In both cases, \
+daemons stay.
+
+Daemons are ended too if the command crashes, is killed, or exits after a forwarded SIGTERM, so start a lasting \
+service through the service manager. If fencepost itself stops the command, it ends all processes and exits with 124, \
+even if the command exits with 0.
 
 On macOS, fencepost can end only the command's process group. A process that leaves this group, such as one that \
 a script starts with `timeout`, keeps running without the lock.

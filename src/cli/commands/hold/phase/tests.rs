@@ -232,26 +232,24 @@ impl World {
         };
         let story = format_args!("{:?} gives {exit_code}", self.moves);
         assert!(self.is_gone(), "the lock is released too early: {story}");
-        let is_disturbed = |it: &Move| matches!(it, Move::Notice(_) | Move::KillWatchdog);
-        match self.status.and_then(|status| status.code()) {
-            _ if self.was_stopped => assert_eq!(exit_code, 124, "{story}"),
-            // Only the watchdog knew the command's code.
-            _ if !self.has_watchdog => assert!(
-                exit_code != 0 || self.was_cancelled || self.rules.ends_remaining,
-                "{story}"
-            ),
-            Some(7) => assert_eq!(exit_code, 7, "{story}"),
-            _ if self.has_lost => assert_eq!(exit_code, 124, "{story}"),
-            _ if self.was_cancelled => assert!(
-                exit_code == 0 || self.moves.contains(&Move::Overdue),
-                "{story}"
-            ),
-            _ if self.were_others_ended && !self.rules.ends_remaining => {
-                assert_ne!(exit_code, 0, "{story}")
-            }
-            _ if self.moves.iter().any(is_disturbed) || self.moves.contains(&Move::Overdue) => {}
-            _ => assert_eq!(exit_code, 0, "{story}"),
-        }
+        let has_moved = |is_wanted: fn(&Move) -> bool| self.moves.iter().any(is_wanted);
+        let is_ended_by_hold =
+            has_moved(|it| matches!(it, Move::Notice(Event::Terminate(_) | Event::Kill(_))));
+        let is_disturbed =
+            has_moved(|it| matches!(it, Move::Notice(_) | Move::Overdue | Move::KillWatchdog));
+        let own_code = self.status.and_then(|status| status.code());
+        let is_right = match own_code {
+            _ if self.was_stopped => exit_code == 124,
+            // It is not known which of the two signals has ended the command.
+            _ if self.was_cancelled && is_ended_by_hold && exit_code == 124 => true,
+            Some(0) if self.has_lost => exit_code == 124,
+            Some(0) if self.was_cancelled => exit_code == 0,
+            Some(0) if self.were_others_ended && !self.rules.ends_remaining => exit_code != 0,
+            // The work is done, but `hold` may not have known that in time.
+            Some(0) if is_disturbed || self.now >= START.plus(DEFAULT_WAIT) => true,
+            _ => own_code == Some(exit_code.into()),
+        };
+        assert!(is_right, "{story}");
         let keeps_minimum = exit_code == 0 && !self.was_cancelled;
         assert!(!end.is_success() || keeps_minimum, "{story}");
         let has_sigterm = self
@@ -262,17 +260,17 @@ impl World {
 }
 
 /// Returns the number of ends that it has checked.
-fn explore(world: &World, depth: usize) -> usize {
+fn explore(world: &World) -> usize {
     let mut settled = world.clone();
     settled.settle();
     settled.check_end();
-    if depth == 0 || world.exit_code().is_some() {
+    if world.exit_code().is_some() {
         return 1;
     }
     let explore_after = |next| {
         let mut world = world.clone();
         world.play(next);
-        explore(&world, depth - 1)
+        explore(&world)
     };
     world.possible_moves().into_iter().map(explore_after).sum()
 }
@@ -280,7 +278,7 @@ fn explore(world: &World, depth: usize) -> usize {
 #[test]
 fn every_order_of_events_ends_as_the_table_says() {
     for ends_remaining in [false, true] {
-        let count = explore(&World::new(rules(None, ends_remaining)), 12);
+        let count = explore(&World::new(rules(None, ends_remaining)));
         assert!(count > 10_000, "{count}");
     }
 }
