@@ -56,8 +56,8 @@ func (h *Handle) Context() context.Context { return h.hold.held }
 // if the lock was lost before. It may be called repeatedly. If the work has failed, first call
 // [Lease.MarkFailed], or [WithAtLeast] keeps the lock. A lost lock needs no such call.
 //
-// Unlock waits for the cluster at most for [Config.Timeout], and for 250 ms after ctx has ended. The
-// release then continues in the background. After the timeout, Unlock first logs a warning.
+// Unlock waits for the cluster at most for [Config.Timeout]. Without [WithReleaseOnMarkFailed], it waits only
+// 250 ms after ctx has ended. The release then continues in the background. After the timeout, Unlock first logs a warning.
 func (h *Handle) Unlock(ctx context.Context) error {
 	if !h.unlocking.Swap(true) {
 		h.loss = h.hold.unlock(ctx)

@@ -121,6 +121,24 @@ func TestCancelledWorkKeepsTheMinimumOnlyIfItSucceeds(t *testing.T) {
 	}
 }
 
+func TestCancelledJobWaitsForItsReleaseInAnOutage(t *testing.T) {
+	for _, keeps := range []bool{false, true} {
+		inMemory(t, func(m memory) {
+			start := time.Now()
+			ctx, cancel := context.WithCancel(m.Context())
+			err := m.Hold(ctx, "r", func(context.Context, *fencepost.Lease) error {
+				m.cluster.SetAvailable(false)
+				time.AfterFunc(time.Second, func() { m.cluster.SetAvailable(true) })
+				cancel()
+				return ctx.Err()
+			}, minimumWithRule(keeps)...)
+			m.want(err == context.Canceled && (time.Since(start) < time.Second) == keeps, err, time.Since(start))
+			retry := m.Hold(m.Context(), "r", idle, minimumWithRule(keeps)...)
+			m.want((retry == nil) != keeps, retry)
+		})
+	}
+}
+
 func TestLossOfOneLeaseEndsTheMinimumOfTheGroup(t *testing.T) {
 	revoke := func(m memory, _ *fencepost.Lease) { m.cluster.Revoke("a") }
 	// The client learns of this only from the answer to its last renewal.

@@ -33,7 +33,7 @@ import { checkOptions, checkPrefix, checkSignal, TTL_MS_MIN, validDuration, vali
 const TTL_MS_DEFAULT = 30_000;
 /** With a lower default, a slow grant could expire before it arrives. */
 const TTL_MS_DEFAULT_MIN = 2000;
-/** How long a hold that has failed, or has lost its lease, waits for its release. */
+/** How long a hold that has failed, or has lost its lease, waits for its release, unless that ends a minimum. */
 const FAILED_WAIT_MS = 2000;
 const FAILURE_OPTIONS = ["keepAfterFailure", "releaseOnMarkFailed"] as const;
 const RESUME_OPTIONS = ["ttlMs", "atLeastMs", ...FAILURE_OPTIONS, "atMostMs", "timeoutMs", "signal"] as const;
@@ -614,9 +614,11 @@ export class Client {
       hold.finishWork();
       const loss = lossOf(held);
       if (loss) hold.markFailed();
-      const failedWaitMs = Math.min(hold.timeoutMs, FAILED_WAIT_MS);
-      const lossAtRelease = await hold.releaseWithin(loss ? failedWaitMs : hold.timeoutMs, signal);
-      if (lossAtRelease && hold.releaseKept()) await hold.releaseWithin(failedWaitMs, signal);
+      // A retry that came before the release would find the minimum, and be skipped.
+      const isPatient = times.atLeastMs !== undefined && !times.keepAfterFailure;
+      const waitMs = Math.min(hold.timeoutMs, loss && !isPatient ? FAILED_WAIT_MS : Infinity);
+      const lossAtRelease = await hold.releaseWithin(waitMs, isPatient ? undefined : signal);
+      if (lossAtRelease && hold.releaseKept()) await hold.releaseWithin(waitMs, undefined);
       return loss ?? lossAtRelease;
     };
     return { held, run, end, dropMinimum: () => hold.dropMinimum() };

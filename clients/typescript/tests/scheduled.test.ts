@@ -95,6 +95,22 @@ test("within the minimum, a cancellation that fails the work, a loss and closing
   assert.deepEqual([resourcesOf(release), renew.requests], [["cancelled", "loss/slots/0", "closed"], []]);
 });
 
+test("a cancelled job waits for its release in an outage, so that its retry runs", async () => {
+  const cluster = MemoryCluster.isolated();
+  const client = cluster.client();
+  const cancel = new AbortController();
+  let hasRecovered = false;
+  const stop = () => {
+    cluster.setAvailable(false);
+    setTimeout(() => cluster.setAvailable((hasRecovered = true)), 600);
+    cancel.abort();
+    return fail();
+  };
+  await assert.rejects(client.hold("a", { ...AT_LEAST, signal: cancel.signal }, stop), RangeError);
+  assert.ok(hasRecovered);
+  assert.equal(await client.hold("a", AT_LEAST, () => "done"), "done");
+});
+
 test("work that succeeds despite its cancellation keeps the minimum", async () => {
   const client = MemoryCluster.isolated().client();
   const cancel = new AbortController();

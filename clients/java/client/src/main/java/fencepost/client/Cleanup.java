@@ -124,6 +124,13 @@ final class Cleanup {
     Threads.uninterruptibly(() -> awaitUntil(queueCleanup, earlier));
   }
 
+  /** Like {@link #await}, but neither an interrupt nor a cancelled context shortens the wait. */
+  void awaitInFull(List<CleanupJob> awaited, List<CleanupJob> queueCleanup, long timeoutMs) {
+    Deadline deadline = Deadline.after(timeoutMs);
+    await(awaited, queueCleanup, timeoutMs, timeoutMs);
+    Threads.uninterruptibly(() -> awaitUntil(awaited, deadline));
+  }
+
   private void awaitUntil(List<CleanupJob> awaited, Deadline deadline) throws InterruptedException {
     if (awaited.stream().anyMatch(job -> job.done.getCount() > 0)) {
       dispatch();

@@ -415,8 +415,9 @@ public final class Lease implements AutoCloseable, FencingTokens {
    * Releases the lock, or leaves it to the end of its minimum hold unless the work has {@linkplain
    * #markFailed failed} or the lease is lost. Further calls do nothing.
    *
-   * <p>It waits for up to the hold's timeout, but only 250 ms on an interrupted thread or in a
-   * cancelled gRPC context. If no node has answered by then, the client retries in the background.
+   * <p>It waits for up to the hold's timeout. On an interrupted thread or in a cancelled gRPC
+   * context, it waits only 250 ms, unless the hold has a minimum that a failure ends. If no node
+   * has answered by then, the client retries in the background.
    *
    * @throws LeaseLostException if the lease was lost, revoked or taken over before this call
    */
@@ -525,7 +526,18 @@ public final class Lease implements AutoCloseable, FencingTokens {
   private static void awaitCleanup(List<Lease> leases) {
     Lease first = leases.get(0);
     List<CleanupJob> jobs = leases.stream().filter(Lease::needsRelease).map(Lease::giveUp).toList();
-    first.cleanup.await(jobs, first.queueCleanup, first.timeoutMs, first.timeoutMs);
+    if (first.mayFreeRetry()) {
+      first.cleanup.awaitInFull(jobs, first.queueCleanup, first.timeoutMs);
+    } else {
+      first.cleanup.await(jobs, first.queueCleanup, first.timeoutMs, first.timeoutMs);
+    }
+  }
+
+  /** A retry that came before such a release would find the minimum, and be skipped. */
+  private boolean mayFreeRetry() {
+    synchronized (state) {
+      return hasMinimum && !keepsAfterFailure;
+    }
   }
 
   private boolean needsRelease() {

@@ -1,6 +1,8 @@
 package fencepost.client;
 
 import static fencepost.client.FakeCluster.eventually;
+import static java.util.concurrent.CompletableFuture.delayedExecutor;
+import static java.util.concurrent.TimeUnit.SECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -11,6 +13,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -100,13 +103,34 @@ class BlockTest {
         () ->
             client.hold(
                 "r",
-                JOB.withTimeout(HOUR),
+                HoldOptions.defaults().withTimeout(HOUR),
                 lease -> {
                   cluster.setAvailable(false);
                   throw new InterruptedException();
                 }));
     assertFalse(Thread.interrupted());
     cluster.setAvailable(true);
+  }
+
+  @Test
+  void interruptedJobWaitsForItsReleaseSoThatTheRetryRuns() {
+    var recovery = new CompletableFuture<Void>();
+    recovery.thenRunAsync(() -> cluster.setAvailable(true), delayedExecutor(1, SECONDS));
+    long start = System.nanoTime();
+    assertThrows(
+        InterruptedException.class,
+        () ->
+            client.hold(
+                "r",
+                JOB.withTimeout(HOUR),
+                lease -> {
+                  cluster.setAvailable(false);
+                  recovery.complete(null);
+                  throw new InterruptedException();
+                }));
+    assertTrue(System.nanoTime() - start >= SECONDS.toNanos(1));
+    assertFalse(Thread.interrupted());
+    assertEquals(List.of(), held());
   }
 
   @Test
