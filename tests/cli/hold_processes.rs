@@ -232,3 +232,52 @@ async fn a_process_whose_main_thread_has_exited_still_counts() {
     running.signal(Signal::TERM);
     expect_code(running, 143);
 }
+
+/// As after `su user -c '(helper &); work' &`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_step_is_ended_although_its_session_has_an_orphan() {
+    let (node, files) = (node().await, tempfile::tempdir().unwrap());
+    let step = format!("({STAY} $1/orphan &); exec {STAY} $1/step");
+    fs::write(files.path().join("step.sh"), step).unwrap();
+    let script = "exec >$1/log 2>&1; setsid -f -w sh $1/step.sh $1 & \
+                  until test -e $1/orphan -a -e $1/step; do sleep 0.02; done; exit 1";
+    expect_code(hold(&node, &["--grace", "300ms"], script, files.path()), 1);
+    let stayers = ["step", "orphan"].map(|name| Stayer::named(files.path(), name));
+    assert_eq!(stayers.map(|it| it.runs()), [false; 2]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_daemon_may_start_another_one_while_the_job_is_ended() {
+    let (node, files) = (node().await, tempfile::tempdir().unwrap());
+    let daemon = format!("until test -e $1/term; do sleep 0.02; done; setsid -f {STAY} $1/service");
+    fs::write(files.path().join("daemon.sh"), daemon).unwrap();
+    let script = "exec >$1/log 2>&1; setsid -f sh $1/daemon.sh $1; \
+                  (trap \"touch $1/term\" TERM; touch $1/up; while :; do sleep 0.05; done) & \
+                  until test -e $1/up; do sleep 0.02; done; exit 1";
+    expect_code(hold(&node, &["--grace", "2s"], script, files.path()), 1);
+    assert!(Stayer::named(files.path(), "service").runs());
+}
+
+/// A service manager signals all processes of a service, and `hold` may be the last to run.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn work_that_sigterm_has_ended_is_no_success_for_a_paused_hold() {
+    let (node, files) = (node().await, tempfile::tempdir().unwrap());
+    let script = format!("{STAY} $1/work &");
+    let mut running = hold(&node, &["--at-least", "10m"], &script, files.path());
+    running.wait_for("--end-remaining");
+    let (work, watchdog) = (
+        Stayer::named(files.path(), "work"),
+        Stayer(watchdog_of(&running)),
+    );
+    running.signal(Signal::STOP);
+    let status = format!("/proc/{}/stat", running.pid());
+    block_until("hold stops", || {
+        fs::read_to_string(&status).unwrap().contains(") T ")
+    });
+    running.signal(Signal::TERM);
+    kill_process(work.0, Signal::TERM).unwrap();
+    block_until("the watchdog exits", || !watchdog.runs());
+    running.signal(Signal::CONT);
+    expect_code(running, 143);
+    assert_eq!(node.count("release"), 1);
+}

@@ -113,7 +113,7 @@ async fn a_signal_ends_the_wait_as_a_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_that_exits_on_a_signal_is_not_followed_by_a_wait() {
+async fn a_command_that_exits_on_sigterm_is_followed_only_by_the_grace_period() {
     let (node, files) = (node().await, tempfile::tempdir().unwrap());
     // The signal reaches only the process group of the script.
     let script =
@@ -121,8 +121,32 @@ async fn a_command_that_exits_on_a_signal_is_not_followed_by_a_wait() {
     let mut running = hold(&node, &[], &script, files.path());
     running.wait_for(UP);
     running.signal(Signal::TERM);
-    assert!(!expect_code(running, 0).contains(WAITS));
+    let printed = expect_code(running, 0);
+    assert!(!printed.contains(WAITS), "{printed}");
+    assert!(
+        printed.contains("ended its remaining processes (timeout "),
+        "{printed}"
+    );
     wait_until_gone(files.path());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_cleanup_of_a_step_outlasts_the_sigterm_of_its_script() {
+    let step =
+        format!("trap 'sleep 0.5 && echo cleaned; exit 1' TERM; echo {UP}; sleep 600 & wait");
+    // The script exits only after the cleanup has begun.
+    let script = "trap 'sleep 0.2; exit 9' TERM; sh $1/step.sh & wait";
+    for (options, code) in [(&[][..], 9), (&["--at-most", "9s", "--grace", "4s"], 124)] {
+        let (node, files) = (node().await, tempfile::tempdir().unwrap());
+        fs::write(files.path().join("step.sh"), &step).unwrap();
+        let mut running = hold(&node, options, script, files.path());
+        running.wait_for(UP);
+        if options.is_empty() {
+            running.signal(Signal::TERM);
+        }
+        let printed = expect_code(running, code);
+        assert!(printed.contains("cleaned"), "{printed}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

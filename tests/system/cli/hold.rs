@@ -59,6 +59,29 @@ async fn it_runs_in_a_process_group_from_outside_of_the_container() {
     expect_code(Running::start(&mut command), 0);
 }
 
+/// That `/proc` has other numbers for the processes. `timeout` starts another process group.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_the_proc_of_another_namespace_the_job_is_still_known() {
+    let node = node().await;
+    let script = "setsid -f sleep 600 >/dev/null 2>&1; timeout 600 sleep 600 & sleep 0.3; exit 7";
+    let hold = fencepost(&[
+        "hold",
+        "jobs",
+        "--endpoints",
+        &node.address,
+        "--",
+        "sh",
+        "-c",
+        script,
+    ]);
+    let mut command = clean_command("unshare");
+    command.args(["--user", "--map-root-user", "--pid", "--fork"]);
+    command.arg(hold.get_program()).args(hold.get_args());
+    let printed = expect_code(Running::start(&mut command), 7);
+    assert!(printed.contains("processes (timeout "), "{printed}");
+    assert_eq!(printed.matches("sleep ").count(), 1, "{printed}");
+}
+
 /// sudo drops the variables of the caller. The network is empty, because a cluster for development may run.
 #[test]
 fn the_error_without_endpoints_says_that_none_are_set() {

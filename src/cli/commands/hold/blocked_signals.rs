@@ -54,48 +54,77 @@ pub(super) struct SignalReader {
     source: nix::sys::signalfd::SignalFd,
     #[cfg(not(target_os = "linux"))]
     source: SigSet,
+    /// Other systems cannot wait for a signal without taking it.
+    #[cfg(not(target_os = "linux"))]
+    taken: std::sync::atomic::AtomicI32,
+}
+
+impl SignalReader {
+    /// Blocks the thread until a signal arrives.
+    pub(super) fn read(&self) -> io::Result<(Signal, Sender)> {
+        loop {
+            self.wait()?;
+            if let Some(received) = self.try_read() {
+                return Ok(received);
+            }
+        }
+    }
 }
 
 #[cfg(target_os = "linux")]
 impl SignalReader {
     pub(super) fn new(signals: &[Signal]) -> io::Result<Self> {
         use nix::sys::signalfd::{SfdFlags, SignalFd};
-        let source = SignalFd::with_flags(&set_of(signals), SfdFlags::SFD_CLOEXEC)?;
+        let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
+        let source = SignalFd::with_flags(&set_of(signals), flags)?;
         Ok(Self { source })
     }
 
-    /// Blocks the thread until a signal arrives. Of several, the one with the lowest number comes first.
-    pub(super) fn read(&self) -> io::Result<(Signal, Sender)> {
-        loop {
-            let info = match self.source.read_signal() {
-                Ok(Some(info)) => info,
-                Ok(None) | Err(nix::Error::EINTR) => continue,
-                Err(error) => return Err(error.into()),
-            };
-            let sender = match info.ssi_code {
-                nix::libc::SI_KERNEL => Sender::Terminal,
-                _ => Sender::Process(info.ssi_pid),
-            };
-            if let Some(signal) = Signal::from_named_raw(info.ssi_signo.cast_signed()) {
-                return Ok((signal, sender));
-            }
+    /// Blocks the thread until a signal may have arrived.
+    pub(super) fn wait(&self) -> io::Result<()> {
+        use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+        let source = std::os::fd::AsFd::as_fd(&self.source);
+        match poll(
+            &mut [PollFd::new(source, PollFlags::POLLIN)],
+            PollTimeout::NONE,
+        ) {
+            Ok(_) | Err(nix::Error::EINTR) => Ok(()),
+            Err(error) => Err(error.into()),
         }
+    }
+
+    /// Takes a signal that has arrived. Of several, the one with the lowest number comes first.
+    pub(super) fn try_read(&self) -> Option<(Signal, Sender)> {
+        let info = self.source.read_signal().ok()??;
+        let sender = match info.ssi_code {
+            nix::libc::SI_KERNEL => Sender::Terminal,
+            _ => Sender::Process(info.ssi_pid),
+        };
+        Some((
+            Signal::from_named_raw(info.ssi_signo.cast_signed())?,
+            sender,
+        ))
     }
 }
 
 #[cfg(not(target_os = "linux"))]
 impl SignalReader {
     pub(super) fn new(signals: &[Signal]) -> io::Result<Self> {
-        let source = set_of(signals);
-        Ok(Self { source })
+        let (source, taken) = (set_of(signals), 0.into());
+        Ok(Self { source, taken })
     }
 
-    /// Blocks the thread until a signal arrives.
-    pub(super) fn read(&self) -> io::Result<(Signal, Sender)> {
-        loop {
-            if let Some(signal) = Signal::from_named_raw(self.source.wait()? as i32) {
-                return Ok((signal, Sender::Unknown));
-            }
-        }
+    /// Blocks the thread until a signal has arrived.
+    pub(super) fn wait(&self) -> io::Result<()> {
+        let signal = self.source.wait()? as i32;
+        self.taken
+            .store(signal, std::sync::atomic::Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Takes the signal for which [`wait`](Self::wait) has returned.
+    pub(super) fn try_read(&self) -> Option<(Signal, Sender)> {
+        let signal = self.taken.swap(0, std::sync::atomic::Ordering::SeqCst);
+        Some((Signal::from_named_raw(signal)?, Sender::Unknown))
     }
 }

@@ -30,6 +30,8 @@ pub(super) enum Cause {
     Maximum,
     /// The wait for the remaining processes reached this limit.
     WaitOver(Duration),
+    /// The grace period after a forwarded SIGTERM was over.
+    Cancelled,
     /// A signal interrupted or prevented that wait.
     Signal(Signal),
     /// The command needed the terminal, and could not get it.
@@ -131,7 +133,7 @@ impl CommandEnd {
                     ),
                     None => doubt(status, cause),
                 };
-                match status.success() {
+                match status.success() && cause != Cause::Cancelled {
                     true => (cause.exit_code(), cause, message),
                     false => (exit_code(status), cause, message),
                 }
@@ -139,7 +141,7 @@ impl CommandEnd {
         };
         let failure = Failure::new(code, format!("{message} {}", explain(cause)));
         Err(match (self, cause) {
-            (Self::LeftProcesses { status, .. }, Cause::Maximum | Cause::WaitOver(_))
+            (Self::LeftProcesses { status, processes: Some(_), .. }, Cause::Maximum | Cause::WaitOver(_))
                 if status.success() =>
             {
                 failure.hint(

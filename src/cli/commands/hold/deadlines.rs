@@ -114,6 +114,7 @@ impl<'a> Deadlines<'a> {
             Cause::NotRenewed => self.explain_no_renewal(),
             Cause::Maximum => self.rules.maximum.reason(&self.locks.names()),
             Cause::WaitOver(limit) => format!("they still ran after {}", duration::human(limit)),
+            Cause::Cancelled => "the job was cancelled".to_owned(),
             Cause::Signal(_) => "a signal has interrupted the job".to_owned(),
             Cause::NoTerminal => "it could not get the terminal".to_owned(),
             Cause::NoWatchdog => "the watchdog process of fencepost has ended".to_owned(),

@@ -20,11 +20,11 @@ use tokio::time::{Sleep, sleep};
 use super::command_end::Cause;
 use super::locks::Locks;
 use super::phase::Event;
-use super::print_notice;
 use super::relay::{self, Relay};
 use super::signals::{self, Scope, Signals};
 use super::terminal::Terminal;
 use super::watchdog::Watchdog;
+use super::{orphans, print_notice};
 use crate::text::duration;
 use crate::text::shell::quote;
 
@@ -66,8 +66,8 @@ impl<'a> JobControl<'a> {
         locks: &'a Locks,
         watchdog: &'a Watchdog,
     ) -> Self {
-        let relay = match cfg!(target_os = "linux") {
-            // The command can run without it, as on other systems.
+        let relay = match orphans::is_adopting() {
+            // The command can run without it, as where the job is a process group.
             true => Relay::start(watchdog).await.ok(),
             false => None,
         };
@@ -162,9 +162,9 @@ impl<'a> JobControl<'a> {
         self.relay = None;
     }
 
-    /// Takes the terminal back after the command. Unless its end `was_orderly`, it may have left the terminal without an echo.
-    pub(super) fn end_turn(&self, was_orderly: bool) {
-        if !was_orderly && self.terminal.foreground() == Some(self.command) {
+    /// Takes the terminal back after the command. One that was killed may have left it without an echo.
+    pub(super) fn take_terminal_back(&self, restores_modes: bool) {
+        if restores_modes && self.terminal.foreground() == Some(self.command) {
             self.terminal.restore_modes();
         }
         self.return_terminal();

@@ -93,16 +93,14 @@ fencepost then releases the lock.
 
 fencepost forwards the signals that it receives to the command, except ignored ones, such as SIGHUP under nohup.
 
-The job is the command and all its descendants, and fencepost keeps the lock until they are gone. A daemon is a \
-process that has its own session and whose parent has exited.
+The job is the command and all its descendants. If the command succeeds and leaves processes running, as `upload &` \
+does, fencepost keeps the lock and waits for them until --at-most, or else for 10 minutes; then it ends them and exits \
+with 124. After an error, it waits only for --grace. In both cases, it neither waits for daemons nor ends them. A daemon \
+is a process in another session whose parent has exited, as after `setsid service &`.
 
-If the command succeeds and leaves processes running, as `upload &` does, fencepost waits for them until --at-most, or \
-else for 10 minutes; then it ends them and exits with 124. After an error, it waits only for --grace. In both cases, \
-daemons stay.
-
-Daemons are ended too if the command crashes, is killed, or exits after a forwarded SIGTERM, so start a lasting \
-service through the service manager. If fencepost itself stops the command, it ends all processes and exits with 124, \
-even if the command exits with 0.
+Daemons are ended too, after --grace, if the command dies of a signal other than SIGPIPE, exits with 134, 137, 139 or \
+143, or exits after a forwarded SIGTERM. So start a lasting service through the service manager. If fencepost itself \
+stops the command, it ends all processes and exits with 124, even if the command exits with 0.
 
 On macOS, fencepost can end only the command's process group. A process that leaves this group, such as one that \
 a script starts with `timeout`, keeps running without the lock.
@@ -224,7 +222,7 @@ enum Helper {
     Exec(exec::Args),
     #[command(name = relay::NAME)]
     Relay(relay::Args),
-    #[command(name = processes::WATCHDOG)]
+    #[command(name = watchdog::NAME)]
     Watchdog,
 }
 

@@ -1,17 +1,25 @@
 //! Adopts and reaps processes whose parent has ended. Only Linux lets a process adopt them; elsewhere, init does.
 
-use std::io;
+use std::sync::OnceLock;
 
 use rustix::{
     io::Errno,
     process::{Pid, WaitId, WaitIdOptions, waitid},
 };
 
+static IS_ADOPTING: OnceLock<bool> = OnceLock::new();
+
 /// Makes this process a subreaper: the new parent of all orphans among its descendants.
-pub(super) fn adopt() -> io::Result<()> {
+pub(super) fn adopt() {
     #[cfg(target_os = "linux")]
-    rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
-    Ok(())
+    IS_ADOPTING.get_or_init(|| {
+        rustix::process::set_child_subreaper(Some(rustix::process::getpid())).is_ok()
+    });
+}
+
+/// Whether [`adopt`] has succeeded.
+pub(super) fn is_adopting() -> bool {
+    IS_ADOPTING.get() == Some(&true)
 }
 
 /// Whether this process has any child, also one that has exited and is not yet reaped.

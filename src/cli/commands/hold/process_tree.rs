@@ -4,18 +4,17 @@ use nix::unistd::{self, getpgid, getsid};
 use rustix::process::{Pid, RawPid};
 
 #[cfg(not(target_os = "linux"))]
-pub(super) use elsewhere::{arguments, children, name, stop_count};
+pub(super) use elsewhere::{children, name, stop_count};
 #[cfg(target_os = "linux")]
-pub(super) use linux::{arguments, children, name, stop_count};
+pub(super) use linux::{children, name, stop_count};
 
-/// Returns those of `roots` and their descendants that `includes` accepts, parents first. It does not look below the others.
-pub(super) fn walk(mut roots: Vec<Pid>, includes: impl Fn(Pid) -> bool) -> Vec<Pid> {
+/// Returns `roots` and their descendants, parents first. It goes from a parent to a child only if `follows` says so.
+pub(super) fn walk(mut roots: Vec<Pid>, follows: impl Fn(Pid, Pid) -> bool) -> Vec<Pid> {
     let mut found = Vec::new();
-    while let Some(pid) = roots.pop() {
-        if includes(pid) {
-            found.push(pid);
-            roots.extend(children(pid).into_iter().flatten());
-        }
+    while let Some(parent) = roots.pop() {
+        found.push(parent);
+        let children = children(parent).into_iter().flatten();
+        roots.extend(children.filter(|child| follows(parent, *child)));
     }
     found
 }
@@ -35,14 +34,20 @@ fn for_nix(pid: Pid) -> unistd::Pid {
 
 #[cfg(target_os = "linux")]
 mod linux {
-    use std::sync::LazyLock;
+    use std::collections::BTreeMap;
+    use std::sync::{LazyLock, Mutex};
 
     use procfs::process::{Process, all_processes};
-    use rustix::process::{Pid, getpid};
+    use rustix::process::{Pid, RawPid, getpid};
 
-    /// False if `/proc` belongs to another PID namespace. Its numbers would then name other processes.
-    static IS_OURS: LazyLock<bool> =
-        LazyLock::new(|| Process::myself().is_ok_and(|it| it.pid == getpid().as_raw_pid()));
+    /// How many PID namespaces lie between that of `/proc` and ours. It is 0, except after `unshare --pid` without a new `/proc`.
+    static DEPTH: LazyLock<usize> = LazyLock::new(|| match Process::myself() {
+        Ok(own) if own.pid != getpid().as_raw_pid() => ids(&own).len().saturating_sub(1),
+        _ => 0,
+    });
+
+    /// The numbers that such a `/proc` has for the children that were listed so far.
+    static OUTER_IDS: Mutex<BTreeMap<RawPid, RawPid>> = Mutex::new(BTreeMap::new());
 
     /// False if the kernel was built without `CONFIG_PROC_CHILDREN`.
     static LISTS_CHILDREN: LazyLock<bool> = LazyLock::new(|| {
@@ -50,8 +55,28 @@ mod linux {
         main_thread.and_then(|it| it.children()).is_ok()
     });
 
+    /// Returns the ids of `process` in all its namespaces, from that of `/proc` inwards.
+    fn ids(process: &Process) -> Vec<RawPid> {
+        let status = process.status().ok();
+        status.and_then(|status| status.nspid).unwrap_or_default()
+    }
+
     fn open(pid: Pid) -> Option<Process> {
-        IS_OURS.then(|| Process::new(pid.as_raw_pid()).ok())?
+        match *DEPTH {
+            _ if pid == getpid() => Process::myself().ok(),
+            0 => Process::new(pid.as_raw_pid()).ok(),
+            _ => Process::new(*OUTER_IDS.lock().ok()?.get(&pid.as_raw_pid())?).ok(),
+        }
+    }
+
+    /// Returns our id for the process that has this `number` in `/proc`.
+    fn own_id(number: RawPid) -> Option<Pid> {
+        if *DEPTH == 0 {
+            return Pid::from_raw(number);
+        }
+        let id = *ids(&Process::new(number).ok()?).get(*DEPTH)?;
+        OUTER_IDS.lock().ok()?.insert(id, number);
+        Pid::from_raw(id)
     }
 
     /// Returns the children of all threads of `pid`, also those that have exited and are not yet reaped.
@@ -66,22 +91,18 @@ mod linux {
     fn listed_children(parent: &Process) -> Option<Vec<Pid>> {
         let threads = parent.tasks().ok()?.flatten();
         let children = threads.flat_map(|thread| thread.children().unwrap_or_default());
-        let pids = children.filter_map(|pid| Pid::from_raw(pid.cast_signed()));
+        let pids = children.filter_map(|pid| own_id(pid.cast_signed()));
         Some(pids.collect())
     }
 
     fn searched_children(parent: &Process) -> Option<Vec<Pid>> {
         let all = all_processes().ok()?.flatten();
         let children = all.filter(|it| it.stat().is_ok_and(|stat| stat.ppid == parent.pid));
-        Some(children.filter_map(|it| Pid::from_raw(it.pid)).collect())
+        Some(children.filter_map(|it| own_id(it.pid)).collect())
     }
 
     pub(in crate::commands::hold) fn name(pid: Pid) -> Option<String> {
         Some(open(pid)?.stat().ok()?.comm)
-    }
-
-    pub(in crate::commands::hold) fn arguments(pid: Pid) -> Option<Vec<String>> {
-        open(pid)?.cmdline().ok()
     }
 
     /// Returns a number if a signal or a debugger has stopped `pid`. It changes if the process runs between two stops, as
@@ -126,10 +147,6 @@ mod elsewhere {
     }
 
     pub(in crate::commands::hold) fn name(_pid: Pid) -> Option<String> {
-        None
-    }
-
-    pub(in crate::commands::hold) fn arguments(_pid: Pid) -> Option<Vec<String>> {
         None
     }
 

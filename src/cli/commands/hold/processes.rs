@@ -6,11 +6,11 @@
 //! those of other users. So a walk only chooses who gets a signal, and never decides that the job is gone.
 //!
 //! A *daemon* is an orphan in another session, with its descendants. Ending the job creates further such orphans, as when `su`
-//! ends before its child. So the sessions of the daemons are noted before the first signal, and only those are spared.
+//! ends before its child. So the sessions of the job's processes are noted before each signal, and no orphan in them is a daemon.
 //!
-//! Without subreapers, on macOS, the job is the process group of the command.
+//! Without subreapers, as on macOS and in some emulators, the job is the process group of the command.
 
-use std::time::Duration;
+use std::{ffi::CStr, time::Duration};
 
 use rustix::{
     io::Errno,
@@ -21,7 +21,6 @@ use rustix::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::helper::HELPER;
 use super::process_tree::{self, children, session, walk};
 use super::{orphans, process_names};
 
@@ -31,17 +30,16 @@ pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often SIGKILL is repeated, because a process may have started another one in the meantime.
 pub(super) const KILL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The name of the helper that is the parent of a command.
-pub(super) const WATCHDOG: &str = "watchdog";
+/// The process name of a watchdog. It lacks the word `fencepost`, so that `pkill fencepost` does not kill it together with `hold`.
+pub(super) const WATCHDOG_NAME: &CStr = c"hold-watchdog";
 
 /// What happens to the daemons of the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Daemons {
     /// They are processes of the job like all others.
     End,
-    Stay,
-    /// The job is being ended, and these were the sessions of its daemons before that.
-    StayIn(Vec<RawPid>),
+    /// Orphans stay, unless they are in the session of this process, or in one of these.
+    Stay { job_sessions: Vec<RawPid> },
 }
 
 pub(super) struct JobProcesses {
@@ -52,8 +50,8 @@ pub(super) struct JobProcesses {
     /// The children of this process that do not belong to the job.
     foreign: Vec<Pid>,
     pub(super) daemons: Daemons,
-    /// The processes that have got SIGTERM. Many programs abort their cleanup at a second one.
-    terminated: Vec<Pid>,
+    /// The group has got SIGTERM. A second one would abort the cleanup of many programs, or end the processes that they start for it.
+    is_group_terminated: bool,
 }
 
 impl JobProcesses {
@@ -63,20 +61,22 @@ impl JobProcesses {
             has_group_ended: false,
             foreign,
             daemons,
-            terminated: Vec::new(),
+            is_group_terminated: false,
         }
     }
 
     /// Whether no process is left. One that has exited counts until it is reaped.
     pub(super) fn is_gone(&mut self) -> bool {
         let has_group = self.live_group().is_some();
-        if !cfg!(target_os = "linux") {
+        if !orphans::is_adopting() {
             return !has_group;
         }
-        let are_spared = |children: Vec<Pid>| {
-            !children.is_empty() && !children.into_iter().any(|child| self.has_child(child))
-        };
-        !orphans::has_children() || children(getpid()).is_some_and(are_spared)
+        if !orphans::has_children() {
+            return true;
+        }
+        // An empty list cannot be right here.
+        let children = children(getpid()).unwrap_or_default();
+        !children.is_empty() && !children.into_iter().any(|child| self.is_in_job(child))
     }
 
     /// Reaps the processes that have exited, and no other child.
@@ -88,7 +88,7 @@ impl JobProcesses {
 
     /// Names the processes, for a message.
     pub(super) fn names(&self) -> String {
-        process_names::list(self.members(|_| true), self.group)
+        process_names::list(self.members(), self.group)
     }
 
     /// Signals the process group, as a terminal does.
@@ -96,35 +96,34 @@ impl JobProcesses {
         let Some(group) = self.live_group() else {
             return;
         };
-        if signal == Signal::TERM {
-            let mut members = self.members(|_| true);
-            members.retain(|pid| process_tree::is_in_group(*pid, group));
-            self.terminated = members;
-        }
+        self.is_group_terminated |= signal == Signal::TERM;
         let _ = kill_process_group(group, signal);
     }
 
-    /// Notes which processes are daemons. Call this before any signal that may end a process after the command's exit.
-    pub(super) fn note_daemons(&mut self) {
-        if self.daemons != Daemons::Stay {
+    /// Notes the sessions of the job. Call this before any signal that may end a process after the command's exit.
+    pub(super) fn note_sessions(&mut self) {
+        if self.daemons == Daemons::End {
             return;
         }
-        let mut reapers = self.members(|_| true);
-        reapers.retain(|pid| is_watchdog(*pid));
-        reapers.push(getpid());
-        let sessions = reapers.into_iter().flat_map(daemon_sessions).collect();
-        self.daemons = Daemons::StayIn(sessions);
+        let members = self.members();
+        if let Daemons::Stay { job_sessions } = &mut self.daemons {
+            job_sessions.extend(members.into_iter().filter_map(session));
+            job_sessions.sort_unstable();
+            job_sessions.dedup();
+        }
     }
 
-    /// Sends SIGTERM to each process that has not got it yet.
+    /// Sends SIGTERM to all processes, except those in a group that has got it.
     pub(super) fn terminate(&mut self) {
-        if children(getpid()).is_none() {
-            self.signal_group(Signal::TERM);
+        if !orphans::is_adopting() {
+            if !self.is_group_terminated {
+                self.signal_group(Signal::TERM);
+            }
             return self.signal_group(Signal::CONT);
         }
         // A nested `hold` forwards the signal to its own job.
-        for pid in self.members(|pid| !is_watchdog(pid)) {
-            if !self.terminated.contains(&pid) {
+        for pid in walk(self.roots(), |parent, _| !is_watchdog(parent)) {
+            if !(self.is_group_terminated && process_tree::is_in_group(pid, self.group)) {
                 let _ = kill_process(pid, Signal::TERM);
             }
             // A stopped process handles SIGTERM only after SIGCONT.
@@ -134,10 +133,10 @@ impl JobProcesses {
 
     /// Sends SIGKILL to all processes. Repeat it until the job [is gone](Self::is_gone).
     pub(super) fn kill(&mut self) {
-        self.note_daemons();
+        self.note_sessions();
         self.signal_group(Signal::KILL);
         // The kernel gives out ids in turn, so it would have to use all others during this walk to reach another process.
-        for pid in self.members(|_| true) {
+        for pid in self.members() {
             let _ = kill_process(pid, Signal::KILL);
         }
     }
@@ -148,47 +147,33 @@ impl JobProcesses {
         (!self.has_group_ended).then_some(self.group)
     }
 
-    /// Returns the processes that `includes` accepts, without those below the others. Parents come first, so that a script ends
-    /// before it can start its next step.
-    fn members(&self, includes: impl Fn(Pid) -> bool) -> Vec<Pid> {
-        walk(self.roots(), |pid| {
-            !self.is_noted_daemon(pid) && includes(pid)
+    /// Returns the processes of the job. Parents come first, so that a script ends before it can start its next step.
+    fn members(&self) -> Vec<Pid> {
+        // A nested `hold` has its own orphans.
+        walk(self.roots(), |parent, child| {
+            !(self.is_daemon(child, parent) && is_watchdog(parent))
         })
     }
 
     fn roots(&self) -> Vec<Pid> {
         let children = children(getpid()).into_iter().flatten();
-        children.filter(|child| self.has_child(*child)).collect()
+        children.filter(|child| self.is_in_job(*child)).collect()
     }
 
     /// Whether this child of this process belongs to the job.
-    fn has_child(&self, child: Pid) -> bool {
-        let is_daemon = match self.daemons {
-            Daemons::Stay => session(child) != session(getpid()),
-            _ => self.is_noted_daemon(child),
-        };
-        !is_daemon && !self.foreign.contains(&child)
+    fn is_in_job(&self, child: Pid) -> bool {
+        !self.foreign.contains(&child) && !self.is_daemon(child, getpid())
     }
 
-    fn is_noted_daemon(&self, pid: Pid) -> bool {
-        let Daemons::StayIn(sessions) = &self.daemons else {
+    /// Whether `orphan`, which `reaper` has adopted, is a daemon that stays.
+    fn is_daemon(&self, orphan: Pid, reaper: Pid) -> bool {
+        let Daemons::Stay { job_sessions } = &self.daemons else {
             return false;
         };
-        session(pid).is_some_and(|session| sessions.contains(&session))
+        session(orphan).is_some_and(|it| Some(it) != session(reaper) && !job_sessions.contains(&it))
     }
 }
 
-/// Returns the sessions of the daemons that `reaper` has adopted, and of their descendants.
-fn daemon_sessions(reaper: Pid) -> Vec<RawPid> {
-    let own = session(reaper);
-    let daemons = walk(children(reaper).unwrap_or_default(), |pid| {
-        session(pid) != own
-    });
-    daemons.into_iter().filter_map(session).collect()
-}
-
-/// Whether `pid` is the watchdog of a nested `hold`.
 fn is_watchdog(pid: Pid) -> bool {
-    let arguments = process_tree::arguments(pid).unwrap_or_default();
-    arguments.iter().skip(1).eq([HELPER, WATCHDOG])
+    process_tree::name(pid).is_some_and(|name| name.as_bytes() == WATCHDOG_NAME.to_bytes())
 }

@@ -36,7 +36,7 @@ pub(super) enum Kind<'a> {
     SharedLock(&'a ResourceName, Side),
 }
 
-/// Gives a hold of any kind its TTL and its minimum. [`end_leases`](super::lease_end::end_leases) reports a failure.
+/// Gives a hold of any kind its TTL and its minimum. [`end_leases`](super::lease_end::end_leases) calls `mark_failed`.
 macro_rules! with_lease {
     ($hold:expr, $args:expr) => {{
         let hold = $hold.ttl($args.lease());

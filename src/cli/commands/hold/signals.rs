@@ -4,14 +4,14 @@ use std::{
     collections::VecDeque,
     io,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use rustix::process::{Signal, kill_current_process_group};
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::blocked_signals::{self, Sender, SignalReader};
 use super::terminal::Terminal;
@@ -27,7 +27,7 @@ const SECOND_SIGNAL_DELAY: Duration = Duration::from_secs(1);
 /// waits.
 pub(super) struct Signals {
     received: UnboundedReceiver<(Signal, Sender)>,
-    is_recording: Arc<AtomicBool>,
+    source: Arc<Source>,
     /// Signals that were taken from `received`, and not yet returned.
     backlog: VecDeque<(Signal, Sender)>,
     /// The signals that `hold` has blocked, and that the command must unblock.
@@ -52,24 +52,21 @@ impl Signals {
         }
         signals.retain(|signal| !is_ignored(*signal));
         blocked.extend(blocked_signals::block(&signals)?);
-        let reader = SignalReader::new(&signals)?;
         let (queue, received) = unbounded_channel();
-        let is_recording = Arc::new(AtomicBool::new(false));
-        let has_started = Arc::clone(&is_recording);
+        let source = Arc::new(Source {
+            reader: SignalReader::new(&signals)?,
+            queue: Mutex::new(queue),
+            is_recording: AtomicBool::new(false),
+        });
+        let for_thread = Arc::clone(&source);
         std::thread::Builder::new().spawn(move || {
-            while let Ok((signal, sender)) = reader.read() {
-                // `hold` is a member of the process group that it signals.
-                let is_own = sender == Sender::Process(std::process::id());
-                if !has_started.load(Ordering::SeqCst) {
-                    blocked_signals::take_default_action(signal, || {});
-                } else if !is_own && queue.send((signal, sender)).is_err() {
-                    return;
-                }
+            while for_thread.reader.wait().is_ok() {
+                for_thread.collect();
             }
         })?;
         Ok(Self {
             received,
-            is_recording,
+            source,
             backlog: VecDeque::new(),
             blocked,
             is_asked_to_end: false,
@@ -79,7 +76,13 @@ impl Signals {
 
     /// From now on, the signals no longer end or stop the process.
     pub(super) fn start_recording(&self) {
-        self.is_recording.store(true, Ordering::SeqCst);
+        self.source.is_recording.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether [`recv`](Self::recv) would return at once. It asks the kernel, because the other thread may not have run yet.
+    pub(super) fn has_arrived(&self) -> bool {
+        self.source.collect();
+        !self.backlog.is_empty() || !self.received.is_empty()
     }
 
     /// Waits for the next signal. This is cancel safe.
@@ -142,6 +145,28 @@ impl Signals {
     /// Ends this process by SIGINT. Only then does a shell end the loop or script that has started it.
     pub(super) fn end_by_interrupt(&self) {
         blocked_signals::take_default_action(Signal::INT, || {});
+    }
+}
+
+/// Moves signals from the kernel to the queue of [`Signals`].
+struct Source {
+    reader: SignalReader,
+    /// It stays locked while a signal is on its way, so that [`collect`](Self::collect) misses none.
+    queue: Mutex<UnboundedSender<(Signal, Sender)>>,
+    is_recording: AtomicBool,
+}
+
+impl Source {
+    fn collect(&self) {
+        let queue = self.queue.lock().expect("no thread panics with this lock");
+        while let Some((signal, sender)) = self.reader.try_read() {
+            if !self.is_recording.load(Ordering::SeqCst) {
+                blocked_signals::take_default_action(signal, || {});
+            // `hold` is a member of the process group that it signals.
+            } else if sender != Sender::Process(std::process::id()) {
+                let _ = queue.send((signal, sender));
+            }
+        }
     }
 }
 

@@ -58,7 +58,7 @@ fn watch(first: Pid, resources: &str, stops: &Receiver<()>) {
 
 /// Returns those of `first` and its descendants that are stopped, with their [counts](process_tree::stop_count).
 fn find_stopped(first: Pid) -> Vec<(Pid, u64)> {
-    let processes = process_tree::walk(vec![first], |_| true).into_iter();
+    let processes = process_tree::walk(vec![first], |_, _| true).into_iter();
     let stopped = processes.filter_map(|pid| Some((pid, process_tree::stop_count(pid)?)));
     stopped.collect()
 }

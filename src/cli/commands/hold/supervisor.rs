@@ -57,6 +57,7 @@ pub(super) async fn run(
         children,
         job_control,
         stop_warning: None,
+        exit_report: None,
     };
     let end = supervisor.supervise(locks).await;
     supervisor
@@ -96,6 +97,8 @@ struct Supervisor<'a, 'l> {
     job_control: Option<JobControl<'a>>,
     /// `None` after the command, because another process may get the id that it watches.
     stop_warning: Option<StopWarning>,
+    /// The watchdog's report that processes have ended. Signals that have arrived count first, because they may be the cause.
+    exit_report: Option<Event>,
 }
 
 impl Supervisor<'_, '_> {
@@ -124,6 +127,12 @@ impl Supervisor<'_, '_> {
     async fn next_event(&mut self, phase: &Phase) -> Event {
         let (is_working, timer) = (phase.is_working(), phase.timer(self.rules));
         loop {
+            if let Some(report) = self
+                .exit_report
+                .take_if(|_| !(is_working && self.signals.has_arrived()))
+            {
+                return report;
+            }
             let event = tokio::select! {
                 // After a pause of this process, check the lease first.
                 biased;
@@ -132,7 +141,13 @@ impl Supervisor<'_, '_> {
                 Some(event) = async { Some(self.job_control.as_mut()?.next_event().await) }, if is_working => {
                     self.job_control.as_mut().and_then(|control| control.handle(&event, self.signals))
                 }
-                event = self.watchdog.recv() => Some(event),
+                event = self.watchdog.recv(), if self.exit_report.is_none() => match event {
+                    Event::Exited(_) | Event::Gone => {
+                        self.exit_report = Some(event);
+                        None
+                    }
+                    _ => Some(event),
+                },
                 signal = self.signals.recv(), if is_working => match &mut self.job_control {
                     Some(control) => control.handle_signal(signal, self.signals),
                     None => Some(Event::Signal(signal)),
@@ -168,9 +183,10 @@ impl Supervisor<'_, '_> {
                     self.stop_warning.as_ref()?.report_first_process();
                 }
             }
-            Action::ReturnTerminal(status) => {
-                self.job_control.as_ref()?.end_turn(!is_crash(status))
-            }
+            Action::ReturnTerminal(status) => self
+                .job_control
+                .as_ref()?
+                .take_terminal_back(is_crash(status)),
             Action::NameRemaining => self.watchdog.name_remaining(),
             Action::Announce(processes, limit) => announce_wait(&processes, limit),
             Action::TerminateRemaining => self.watchdog.terminate_remaining(),
@@ -189,7 +205,7 @@ impl Supervisor<'_, '_> {
     async fn finish(mut self, was_orderly: bool) {
         if let Some(control) = &mut self.job_control {
             control.end_relay(self.signals).await;
-            control.end_turn(was_orderly);
+            control.take_terminal_back(!was_orderly);
         }
         self.watchdog.finish().await;
         if !cfg!(target_os = "linux") && self.rules.maximum.is_reached() {

@@ -3,8 +3,7 @@
 //! | how the command ends | its other processes | exit code |
 //! |---|---|---|
 //! | by itself, with 0 | are awaited up to a limit | 0 only if none had to be ended |
-//! | by itself, with an error or a crash | are awaited for the grace period | the command's |
-//! | after a forwarded SIGTERM | are ended | the command's |
+//! | with an error or a crash, or after a forwarded SIGTERM | are awaited for the grace period | the command's |
 //! | `hold` or its watchdog stops it | are ended | 124 |
 //!
 //! The processes that remain after a command may be unfinished work, as in `dump > >(gzip > file)` or `upload &`, or a helper that
@@ -46,15 +45,15 @@ pub(super) struct Rules {
 
 impl Rules {
     /// How long to wait for the remaining processes. It is `None` if only the maximum hold ends the wait.
-    pub(super) fn wait_limit(self, status: ExitStatus) -> Option<Duration> {
-        match self.is_patient(status) {
+    pub(super) fn wait_limit(self, exit: Exit) -> Option<Duration> {
+        match self.is_patient(exit) {
             true => (!self.maximum.is_set()).then_some(DEFAULT_WAIT),
             false => Some(self.grace),
         }
     }
 
-    fn is_patient(self, status: ExitStatus) -> bool {
-        status.success() && !self.ends_remaining
+    fn is_patient(self, exit: Exit) -> bool {
+        exit.status.success() && !exit.was_told_to_end && !self.ends_remaining
     }
 }
 
@@ -68,7 +67,7 @@ pub(super) enum Phase {
     Terminating(Cause),
     /// The job gets SIGKILL, and the end of the command is not yet reported.
     Killing(Cause),
-    /// The command has exited by itself, and other processes remain.
+    /// The command has exited by itself or after a forwarded SIGTERM, and other processes remain.
     Waiting { exit: Exit, is_announced: bool },
     /// The result is certain, and the remaining processes are being ended. They have got SIGKILL if `kill_at` is `None`.
     Ending {
@@ -113,7 +112,7 @@ pub(super) enum Event {
     /// The answer to [`Action::NameRemaining`].
     Remaining(String),
     /// These remaining processes get a signal to end.
-    Ending(String),
+    EndingProcesses(String),
     Gone,
     Survivors(String),
     WatchdogEnded,
@@ -159,7 +158,7 @@ impl Phase {
             Self::Waiting { exit, is_announced } if !is_announced => {
                 Some(exit.at.plus(NOTICE_AFTER))
             }
-            Self::Waiting { exit, .. } => Some(exit.at.plus(rules.wait_limit(exit.status)?)),
+            Self::Waiting { exit, .. } => Some(exit.at.plus(rules.wait_limit(*exit)?)),
             Self::Ending { kill_at, .. } => *kill_at,
             _ => None,
         }
@@ -213,17 +212,15 @@ impl Phase {
         let interrupted = |cause| CommandEnd::left(exit.status, cause);
         let end = match self {
             Self::Terminating(cause) if exit.was_told_to_end => CommandEnd::Terminated(cause),
-            Self::Cancelled if exit.was_told_to_end || !exit.has_remaining => {
-                CommandEnd::Cancelled(exit.status)
-            }
+            Self::Cancelled if !exit.has_remaining => CommandEnd::Cancelled(exit.status),
             _ if !exit.has_remaining => CommandEnd::Exited(exit.status),
             Self::Terminating(cause) => interrupted(cause),
-            Self::Cancelled => interrupted(Cause::Signal(Signal::TERM)),
+            Self::Cancelled if !exit.was_told_to_end => interrupted(Cause::Signal(Signal::TERM)),
             Self::Running(Some((signal, at))) if exit.at.since(at) < SIGNAL_RESPONSE_TIME => {
                 interrupted(Cause::Signal(signal))
             }
             _ => {
-                let is_announced = !rules.is_patient(exit.status);
+                let is_announced = !rules.is_patient(exit);
                 let actions = vec![Action::ReturnTerminal(exit.status)];
                 return (Self::Waiting { exit, is_announced }, actions);
             }
@@ -240,6 +237,10 @@ fn while_killing(cause: Cause, event: &Event) -> Step {
         Event::Exited(exit) => {
             let end = match exit.was_told_to_end {
                 true => CommandEnd::after_kill(exit.status, cause),
+                // The watchdog has the same deadline, so the job has finished in time, while `hold` was paused.
+                false if cause == Cause::Maximum && !exit.has_remaining => {
+                    CommandEnd::Exited(exit.status)
+                }
                 false => CommandEnd::left(exit.status, cause),
             };
             match exit.has_remaining {
@@ -263,9 +264,13 @@ fn while_waiting(
 ) -> Step {
     let waiting = |is_announced| Phase::Waiting { exit, is_announced };
     let give_up = |cause| end_remaining(CommandEnd::left(exit.status, cause), now, rules);
-    let limit = rules.wait_limit(exit.status);
+    let limit = rules.wait_limit(exit);
+    let own_end = match exit.was_told_to_end {
+        true => CommandEnd::Cancelled(exit.status),
+        false => CommandEnd::Exited(exit.status),
+    };
     match event {
-        Event::Gone => (Phase::Finished(CommandEnd::Exited(exit.status)), vec![]),
+        Event::Gone => (Phase::Finished(own_end), vec![]),
         Event::Signal(signal) if TERMINATING.contains(&signal) => {
             let (phase, actions) = give_up(Cause::Signal(signal));
             (phase, [forward(signal), actions].concat())
@@ -274,12 +279,13 @@ fn while_waiting(
         Event::TerminalSignal(signal) if TERMINATING.contains(&signal) => {
             give_up(Cause::Signal(signal))
         }
+        Event::Timer if !is_announced => (waiting(true), vec![Action::NameRemaining]),
+        Event::Timer | Event::Terminate(Cause::Maximum) if rules.ends_remaining => {
+            end_remaining(own_end, now, rules)
+        }
         Event::Terminate(cause) => give_up(cause),
         Event::Kill(cause) => kill_remaining(CommandEnd::left(exit.status, cause)),
-        Event::Timer if !is_announced => (waiting(true), vec![Action::NameRemaining]),
-        Event::Timer if rules.ends_remaining => {
-            end_remaining(CommandEnd::Exited(exit.status), now, rules)
-        }
+        Event::Timer if exit.was_told_to_end => give_up(Cause::Cancelled),
         Event::Timer if let Some(limit) = limit => give_up(Cause::WaitOver(limit)),
         Event::Remaining(names) => (waiting(is_announced), vec![Action::Announce(names, limit)]),
         _ => (waiting(is_announced), vec![]),
@@ -290,7 +296,7 @@ fn while_ending(end: CommandEnd, kill_at: Option<BootInstant>, event: Event) -> 
     let end = match event {
         Event::Gone => return (Phase::Finished(end), vec![]),
         Event::Kill(_) | Event::Timer if kill_at.is_some() => return kill_remaining(end),
-        Event::Ending(names) => end.with_processes(names),
+        Event::EndingProcesses(names) => end.with_processes(names),
         _ => end,
     };
     (Phase::Ending { end, kill_at }, vec![])

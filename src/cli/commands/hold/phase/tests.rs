@@ -40,6 +40,12 @@ enum Move {
     KillWatchdog,
 }
 
+impl Move {
+    fn is_disturbance(&self) -> bool {
+        matches!(self, Self::Notice(_) | Self::Overdue | Self::KillWatchdog)
+    }
+}
+
 /// `hold`, its watchdog and the job. The watchdog follows orders at once, but `hold` reads its reports at any later time.
 #[derive(Clone)]
 struct World {
@@ -188,7 +194,7 @@ impl World {
     fn signal_others(&mut self) {
         if self.status.is_some() && self.has_others && !self.were_others_ended {
             self.were_others_ended = true;
-            self.report(Event::Ending("gzip 7".to_owned()));
+            self.report(Event::EndingProcesses("gzip 7".to_owned()));
         }
     }
 
@@ -235,15 +241,17 @@ impl World {
         let has_moved = |is_wanted: fn(&Move) -> bool| self.moves.iter().any(is_wanted);
         let is_ended_by_hold =
             has_moved(|it| matches!(it, Move::Notice(Event::Terminate(_) | Event::Kill(_))));
-        let is_disturbed =
-            has_moved(|it| matches!(it, Move::Notice(_) | Move::Overdue | Move::KillWatchdog));
+        let is_disturbed = has_moved(Move::is_disturbance);
         let own_code = self.status.and_then(|status| status.code());
         let is_right = match own_code {
             _ if self.was_stopped => exit_code == 124,
             // It is not known which of the two signals has ended the command.
             _ if self.was_cancelled && is_ended_by_hold && exit_code == 124 => true,
             Some(0) if self.has_lost => exit_code == 124,
-            Some(0) if self.was_cancelled => exit_code == 0,
+            // A further signal or a deadline can interrupt the grace period.
+            Some(0) if self.was_cancelled => {
+                exit_code == 0 || self.moves.iter().filter(|it| it.is_disturbance()).count() > 1
+            }
             Some(0) if self.were_others_ended && !self.rules.ends_remaining => exit_code != 0,
             // The work is done, but `hold` may not have known that in time.
             Some(0) if is_disturbed || self.now >= START.plus(DEFAULT_WAIT) => true,
@@ -309,12 +317,23 @@ fn the_wait_depends_on_the_exit_code_and_the_options() {
 }
 
 #[test]
+fn a_cancelled_job_has_the_grace_period_and_keeps_its_code() {
+    let mut world = World::new(rules(None, false));
+    world.play(Move::Notice(Event::Signal(Signal::TERM)));
+    world.play(Move::Exit(0, true));
+    world.play(Move::Read);
+    assert!(!world.were_others_ended);
+    assert_eq!(world.phase.timer(world.rules), Some(START.plus(GRACE)));
+    world.settle();
+    assert_eq!(world.exit_code(), Some(0));
+}
+
+#[test]
 fn a_signal_prevents_the_wait_unless_the_command_has_outlived_it() {
     for (signal, seconds, expected) in [
         (Signal::HUP, 4, Some(129)),
         (Signal::HUP, 5, None),
         (Signal::USR1, 0, None),
-        (Signal::TERM, 60, Some(0)),
     ] {
         let mut world = World::new(rules(None, false));
         world.play(Move::Notice(Event::Signal(signal)));
@@ -325,6 +344,23 @@ fn a_signal_prevents_the_wait_unless_the_command_has_outlived_it() {
             world.settle();
         }
         assert_eq!(world.exit_code(), expected, "{signal:?} after {seconds} s");
+    }
+}
+
+#[test]
+fn the_maximum_fails_no_job_that_has_done_its_work() {
+    for (has_helper, event) in [
+        (false, Event::Kill(Cause::Maximum)),
+        (true, Event::Terminate(Cause::Maximum)),
+    ] {
+        let mut world = World::new(rules(Some(Duration::from_secs(9)), has_helper));
+        world.play(Move::Exit(0, has_helper));
+        if has_helper {
+            world.play(Move::Read);
+        }
+        world.play(Move::Notice(event));
+        world.settle();
+        assert_eq!(world.exit_code(), Some(0), "{:?}", world.moves);
     }
 }
 

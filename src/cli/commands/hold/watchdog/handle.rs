@@ -12,12 +12,10 @@ use std::{
 use fencepost::{BootClock, BootInstant, Clock as _};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpid, kill_process, waitid};
 
-use super::{Order, Report, channel::Channel};
+use super::{JobReport, NAME, Order, channel::Channel};
 use crate::commands::hold::locks::{self, Locks};
 use crate::commands::hold::phase::{Event, Exit};
-use crate::commands::hold::processes::{
-    Daemons, JobProcesses, KILL_INTERVAL, KILL_TIMEOUT, WATCHDOG,
-};
+use crate::commands::hold::processes::{Daemons, JobProcesses, KILL_INTERVAL, KILL_TIMEOUT};
 use crate::commands::hold::{helper, orphans, process_tree};
 
 /// How much longer than its own limit the watchdog may take to report. Only one that a debugger has stopped takes longer.
@@ -27,7 +25,7 @@ pub(in crate::commands::hold) struct Watchdog {
     pub(in crate::commands::hold) pid: Pid,
     /// The first process of the command. Its process group has the same id.
     pub(in crate::commands::hold) command: Pid,
-    channel: Channel<Order, Report>,
+    channel: Channel<Order, JobReport>,
     /// How often this process has ordered SIGCONT.
     continues: Cell<u64>,
     /// The time at which a watchdog that should have exited is killed.
@@ -47,20 +45,20 @@ impl Watchdog {
         deadline: BootInstant,
     ) -> io::Result<Self> {
         let inherited = orphans::has_children().then(|| process_tree::children(getpid()));
-        orphans::adopt()?;
+        orphans::adopt();
         let (channel, stdin) = Channel::open()?;
         channel.send(&Order::Start {
             command: command.to_vec(),
             unblock: blocked.iter().map(|signal| signal.as_raw()).collect(),
             deadline: deadline.since_boot(),
         });
-        let mut helper = helper::command(&[WATCHDOG])?;
+        let mut helper = helper::command(&[NAME])?;
         locks.export(helper.stdin(stdin));
         let pid = Pid::from_child(&locks::spawn(&mut helper)?);
         // It has the other end of the channel, which must close when the watchdog ends.
         drop(helper);
         let started = match channel.recv().await {
-            Some(Report::Started(started)) => started.map(Pid::from_raw),
+            Some(JobReport::Started(started)) => started.map(Pid::from_raw),
             _ => Ok(None),
         };
         let command = started.map_err(io::Error::other)?;
@@ -126,14 +124,14 @@ impl Watchdog {
         loop {
             return match self.next_report().await {
                 // The command has been continued since.
-                Some(Report::Stopped { continues, .. }) if continues < self.continues.get() => {
+                Some(JobReport::Stopped { continues, .. }) if continues < self.continues.get() => {
                     continue;
                 }
-                Some(Report::Stopped { signal, .. }) => {
+                Some(JobReport::Stopped { signal, .. }) => {
                     Event::Stopped(Signal::from_named_raw(signal).unwrap_or(Signal::STOP))
                 }
-                Some(Report::Overdue) => Event::Overdue,
-                Some(Report::Exited {
+                Some(JobReport::Overdue) => Event::Overdue,
+                Some(JobReport::Exited {
                     status,
                     at,
                     was_told_to_end,
@@ -148,14 +146,14 @@ impl Watchdog {
                         has_remaining,
                     })
                 }
-                Some(Report::Remaining(names)) => Event::Remaining(names),
-                Some(Report::Ending { names, daemons }) => {
+                Some(JobReport::Remaining(names)) => Event::Remaining(names),
+                Some(JobReport::Ending { names, daemons }) => {
                     self.daemons.replace(daemons);
-                    Event::Ending(names)
+                    Event::EndingProcesses(names)
                 }
-                Some(Report::Gone) => Event::Gone,
-                Some(Report::Survivors(names)) => Event::Survivors(names),
-                Some(Report::Started(_)) | None => Event::WatchdogEnded,
+                Some(JobReport::Gone) => Event::Gone,
+                Some(JobReport::Survivors(names)) => Event::Survivors(names),
+                Some(JobReport::Started(_)) | None => Event::WatchdogEnded,
             };
         }
     }
@@ -190,7 +188,7 @@ impl Watchdog {
         }
     }
 
-    async fn next_report(&self) -> Option<Report> {
+    async fn next_report(&self) -> Option<JobReport> {
         if let Some(time) = self.gives_up_at.get() {
             tokio::select! {
                 biased;
@@ -211,9 +209,9 @@ impl Watchdog {
         let _ = rustix::io::retry_on_intr(|| waitid(WaitId::Pid(self.pid), options));
     }
 
-    /// An inherited process can leave orphans to this one. While the watchdog lives, none of them comes from the job.
+    /// An inherited process can leave orphans to this one, and PID 1 gets all others. While the watchdog lives, none of them comes from the job.
     fn note_inherited(&self) {
-        if self.inherited.borrow().is_empty() {
+        if self.inherited.borrow().is_empty() && !getpid().is_init() {
             return;
         }
         let look = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;

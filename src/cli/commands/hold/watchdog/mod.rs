@@ -6,7 +6,7 @@
 //!
 //! The watchdog is a new process, so all its descendants belong to the job. That is not true of `hold`, which can inherit
 //! children. Only the watchdog signals the job and waits for it, so it also knows for certain whether the command has exited before
-//! or after a signal. It follows each [`Order`] of `hold`, and answers with [`Report`]s.
+//! or after a signal. It follows each [`Order`] of `hold`, and answers with [`JobReport`]s.
 //!
 //! [`process`] is the watchdog, and [`handle`] is the side of `hold`. If the watchdog is killed, Linux kills the command's first
 //! process, and `hold` adopts and kills the others.
@@ -24,6 +24,8 @@ use serde::{Deserialize, Serialize};
 
 use super::processes::Daemons;
 
+pub(super) const NAME: &str = "watchdog";
+
 /// A message from `hold` to its watchdog. Times count from the start of the machine, and signals are numbers.
 #[derive(Debug, Serialize, Deserialize)]
 enum Order {
@@ -37,7 +39,7 @@ enum Order {
     Deadline(Duration),
     /// Send this signal to the process group of the command.
     Signal(i32),
-    /// Answer with [`Report::Remaining`].
+    /// Answer with [`JobReport::Remaining`].
     Name,
     /// Send SIGTERM to the processes that remain after the command.
     TerminateRemaining,
@@ -46,11 +48,11 @@ enum Order {
 
 /// A message from the watchdog to `hold`.
 #[derive(Debug, Serialize, Deserialize)]
-enum Report {
+enum JobReport {
     /// The first message: the process id of the command, or why it has none. The process stops itself, and executes the command
     /// after SIGCONT.
     Started(Result<RawPid, String>),
-    /// A signal has stopped the command's first process, after so many orders to send SIGCONT.
+    /// A signal has stopped the command's first process. `continues` counts the orders to send SIGCONT before this stop.
     Stopped { signal: i32, continues: u64 },
     /// The deadline has passed, so the watchdog kills the job.
     Overdue,

@@ -13,7 +13,7 @@ use fencepost::{BootClock, BootInstant, Clock as _};
 use rustix::process::{Pid, Signal, WaitOptions, wait};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{Order, Report, channel::Channel};
+use super::{JobReport, Order, channel::Channel};
 use crate::commands::hold::command_end::is_crash;
 use crate::commands::hold::processes::{Daemons, JobProcesses, KILL_INTERVAL, KILL_TIMEOUT};
 use crate::commands::hold::signals::TERMINATING;
@@ -38,7 +38,7 @@ pub(in crate::commands::hold) fn run() -> exit::CommandResult {
         };
         let mut children = signal(SignalKind::child())?;
         let started = start(&command, &unblock, stdin).map_err(|error| error.to_string());
-        channel.send(&Report::Started(started.clone().map(Pid::as_raw_pid)));
+        channel.send(&JobReport::Started(started.clone().map(Pid::as_raw_pid)));
         let Ok(command) = started else {
             return Ok(());
         };
@@ -56,7 +56,9 @@ pub(in crate::commands::hold) fn run() -> exit::CommandResult {
 
 /// Starts the process that becomes the command.
 fn start(command: &[OsString], unblock: &[i32], stdin: OwnedFd) -> io::Result<Pid> {
-    orphans::adopt()?;
+    orphans::adopt();
+    #[cfg(target_os = "linux")]
+    let _ = nix::sys::prctl::set_name(crate::commands::hold::processes::WATCHDOG_NAME);
     let parent = std::process::id().to_string();
     let mut helper = helper::command(&[exec::NAME, "--parent", &parent])?;
     helper
@@ -72,7 +74,7 @@ fn start(command: &[OsString], unblock: &[i32], stdin: OwnedFd) -> io::Result<Pi
 }
 
 struct Watch {
-    channel: Channel<Report, Order>,
+    channel: Channel<JobReport, Order>,
     has_hold: bool,
     /// The orders that have arrived, and are not yet carried out.
     orders: Vec<Order>,
@@ -89,7 +91,7 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(channel: Channel<Report, Order>, command: Pid, deadline: BootInstant) -> Self {
+    fn new(channel: Channel<JobReport, Order>, command: Pid, deadline: BootInstant) -> Self {
         Self {
             channel,
             has_hold: true,
@@ -129,13 +131,16 @@ impl Watch {
             self.receive(order);
         }
         if now >= self.deadline && self.killed_at.is_none() {
-            self.channel.send(&Report::Overdue);
+            self.channel.send(&JobReport::Overdue);
             self.begin_killing(now);
         }
         if let Some(status) = status {
-            self.report_exit(status, now)?;
+            let has_remaining = self.report_exit(status, now);
+            if !has_remaining {
+                return None;
+            }
         } else if self.exited_at.is_some() && self.processes.is_gone() {
-            self.channel.send(&Report::Gone);
+            self.channel.send(&JobReport::Gone);
             return None;
         }
         for order in std::mem::take(&mut self.orders) {
@@ -144,7 +149,7 @@ impl Watch {
         match (self.killed_at, self.exited_at) {
             (Some(killed_at), _) if now.since(killed_at) > KILL_TIMEOUT => {
                 let names = self.processes.names();
-                self.channel.send(&Report::Survivors(names));
+                self.channel.send(&JobReport::Survivors(names));
                 None
             }
             (Some(_), _) => {
@@ -168,7 +173,7 @@ impl Watch {
                 continue;
             }
             match status.stopping_signal() {
-                Some(signal) => self.channel.send(&Report::Stopped {
+                Some(signal) => self.channel.send(&JobReport::Stopped {
                     signal,
                     continues: self.continues,
                 }),
@@ -178,21 +183,23 @@ impl Watch {
         exit
     }
 
-    /// Returns `None` if the job is gone with its command.
-    fn report_exit(&mut self, status: ExitStatus, now: BootInstant) -> Option<()> {
+    /// Returns whether other processes remain.
+    fn report_exit(&mut self, status: ExitStatus, now: BootInstant) -> bool {
         self.exited_at = Some(now);
         if !self.was_told_to_end && !is_crash(status) {
-            self.processes.daemons = Daemons::Stay;
+            self.processes.daemons = Daemons::Stay {
+                job_sessions: Vec::new(),
+            };
         }
         let has_remaining = !self.processes.is_gone();
-        self.channel.send(&Report::Exited {
+        self.channel.send(&JobReport::Exited {
             status: status.into_raw(),
             at: now.since_boot(),
             was_told_to_end: self.was_told_to_end,
             has_remaining,
             daemons: self.processes.daemons.clone(),
         });
-        has_remaining.then_some(())
+        has_remaining
     }
 
     fn carry_out(&mut self, order: &Order, now: BootInstant) {
@@ -202,7 +209,7 @@ impl Watch {
             }
             Order::Name => self
                 .channel
-                .send(&Report::Remaining(self.processes.names())),
+                .send(&JobReport::Remaining(self.processes.names())),
             Order::TerminateRemaining => {
                 self.begin_ending();
                 self.processes.terminate();
@@ -225,6 +232,10 @@ impl Watch {
     }
 
     fn begin_killing(&mut self, now: BootInstant) {
+        // The search for the processes must not delay the end of their work.
+        if self.exited_at.is_some() && !self.processes.is_gone() {
+            self.processes.signal_group(Signal::STOP);
+        }
         self.begin_ending();
         self.was_told_to_end = true;
         self.killed_at.get_or_insert(now);
@@ -236,8 +247,8 @@ impl Watch {
             return;
         }
         self.has_reported_ending = true;
-        self.processes.note_daemons();
-        self.channel.send(&Report::Ending {
+        self.processes.note_sessions();
+        self.channel.send(&JobReport::Ending {
             names: self.processes.names(),
             daemons: self.processes.daemons.clone(),
         });
