@@ -292,12 +292,12 @@ async fn a_watch_is_a_stream_of_decoded_events() {
 async fn wait_until_free_checks_only_after_the_end_of_a_grant() {
     let signal = std::sync::Arc::new(tokio::sync::Notify::new());
     let node = node(|_| {
-        let (ended, next) = (event(Kind::Released, 11), event(Kind::Granted, 12));
-        let handed_over = Step::Send(12, vec![ended, next]);
+        let (ended, next) = (event(Kind::Released, 11), event(Kind::Granted, 22));
+        let handed_over = Step::Send(22, vec![ended, next]);
         vec![
-            progress(10),
+            progress(20),
             handed_over,
-            Step::Send(13, vec![event(Kind::Expired, 12)]),
+            Step::Send(23, vec![event(Kind::Expired, 22)]),
         ]
     })
     .await;
@@ -314,13 +314,30 @@ async fn wait_until_free_checks_only_after_the_end_of_a_grant() {
     wait_until("the second check", || node.count("inspect") >= 2).await;
     assert!(!waiting.is_finished());
     waiting.abort();
+    assert_eq!(node.count("inspect"), 2);
     node.configure(|node| node.grants.clear());
     let client = client(&[&node.address], LONG_TIMEOUT);
     client
         .wait_until_free(&"jobs".parse().unwrap())
         .await
         .unwrap();
-    assert_eq!(node.count("inspect"), 3);
+}
+
+#[tokio::test]
+async fn wait_until_free_reads_while_no_node_has_room_for_a_watch() {
+    let limit = || Action::Fail(Failure::new(Reason::Limit, "1,000 watches are open"));
+    let node = FakeNode::start_with("watch", limit).await;
+    node.configure(|node| node.grants = vec![fencepost_testing::fake::grant("jobs", "ann", 11)]);
+    let (client, jobs) = (
+        client(&[&node.address], LONG_TIMEOUT),
+        "jobs".parse().unwrap(),
+    );
+    let release = async {
+        wait_until("the watch is refused", || node.count("watch") > 0).await;
+        node.configure(|node| node.grants.clear());
+    };
+    let waiting = tokio::time::timeout(LONG_TIMEOUT, client.wait_until_free(&jobs));
+    tokio::join!(waiting, release).0.unwrap().unwrap();
 }
 
 #[tokio::test]

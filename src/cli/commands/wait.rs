@@ -75,9 +75,15 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
             let text = format!("{name} is free.\n\n{}", note.unwrap_or_default());
             caller.print(&text, &answer("free"))
         }
-        Some(Ok(Lookup::Busy(_) | Lookup::Hidden)) => {
-            let failure = Failure::new(REFUSED, format!("{name} was not free within {within}"))
-                .hint(format!("`fencepost inspect {name}` shows who holds it."));
+        Some(Ok(lookup)) => {
+            let hint = match lookup {
+                Lookup::Hidden => format!(
+                    "A semaphore or a shared lock of this name is in use. You may not read {name}/, which has its holders."
+                ),
+                _ => format!("`fencepost inspect {name}` shows who holds it."),
+            };
+            let failure =
+                Failure::new(REFUSED, format!("{name} was not free within {within}")).hint(hint);
             caller.refuse(failure, &answer("not_free"))
         }
         Some(Err(error)) => Err(caller.report_error(&error, &NextStep::none())),

@@ -10,9 +10,12 @@ use fencepost_core::resource::ResourceName;
 use tokio::runtime::Handle;
 
 use super::Client;
-use crate::base::error::Error;
+use crate::base::error::{Error, ErrorKind};
 use crate::base::outcome::{ReleaseOutcome, RenewOutcome, Renewal};
 use crate::leases::cleanup::{Call, Job, JobId, Request};
+
+/// How often a hold checks whether an earlier release has ended. The check makes no call.
+const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Client {
     /// Waits until every dropped lock is released, and every acquire whose future was dropped is withdrawn. Call it
@@ -69,6 +72,29 @@ impl Client {
     #[must_use]
     pub fn unreleased(&self) -> Vec<ResourceName> {
         self.state.cleanup.queue().resources()
+    }
+
+    /// Waits until the pending releases of the resources that `matches` accepts have ended. Fails after the timeout.
+    pub(crate) async fn finish_releases(
+        &self,
+        matches: impl Fn(&ResourceName) -> bool,
+    ) -> Result<(), Error> {
+        let cleanup = &self.state.cleanup;
+        let jobs = cleanup.queue().jobs_of(matches);
+        let released = async {
+            for job in jobs {
+                while cleanup.queue().has_job(job) {
+                    tokio::time::sleep(RELEASE_CHECK_INTERVAL).await;
+                }
+            }
+        };
+        let began = self.now();
+        tokio::time::timeout(self.timeout, released)
+            .await
+            .map_err(|_| {
+                let cause = self.state.view().last_failure.outage_since(began).cloned();
+                Error::new("release", ErrorKind::Unavailable).with_cause(cause, self.leader())
+            })
     }
 
     /// Queues `job`, and starts the calls that are due on `runtime`. Without one, the job is given up.

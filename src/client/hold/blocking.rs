@@ -1,6 +1,7 @@
 //! Locks for programs without async code.
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::{self, JoinHandle};
 
 use fencepost_core::resource::ResourceName;
@@ -111,8 +112,8 @@ impl BlockingClient {
         let held = held.map_err(RunError::NotAcquired)?;
         let running = Running::new(&held);
         // Outside of `block_on`, so that the work can use it, or another runtime.
-        let result = work(&held).map_err(RunError::Work);
-        running.end(result.is_ok());
+        let result = catch_unwind(AssertUnwindSafe(|| work(&held).map_err(RunError::Work)));
+        running.end(matches!(result, Ok(Ok(_))));
         self.block_on(release(held, result))
     }
 

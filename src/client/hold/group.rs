@@ -178,6 +178,10 @@ impl HoldAll {
                 hold.begin_if_scheduled();
             }
             let acquire = async {
+                if index == 0 {
+                    hold.wait_for_previous_run(|it| self.resources.contains(it))
+                        .await?;
+                }
                 if index == 1 && self.may_try_together(start) {
                     granted = self.try_together(&holder, start).await?;
                 }

@@ -223,6 +223,18 @@ impl Hold {
         }
     }
 
+    /// Lets a scheduled job wait until this client has released those of its resources that `matches` accepts. A cancelled
+    /// run releases them in the background, and a retry that overtook this release would be skipped.
+    async fn wait_for_previous_run(
+        &self,
+        matches: impl Fn(&ResourceName) -> bool,
+    ) -> Result<(), Error> {
+        match self.minimum.at_least.is_some() && self.wait.is_zero() {
+            true => Box::pin(self.client.finish_releases(matches)).await,
+            false => Ok(()),
+        }
+    }
+
     fn begin(&self) -> PendingHold<'_> {
         PendingHold::new(&self.client, &self.resource, || self.client.now())
     }
@@ -267,7 +279,7 @@ impl Hold {
         let request = client.acquire_request(resource, holder.clone(), self.lease());
         let mut request = request.wait(self.wait);
         request.accepts_uncommitted = !self.wait.is_zero();
-        let result = queue::acquire(client, &mut request, queue::Owner::Library).await;
+        let result = queue::acquire(client, &mut request, queue::RequestIdOwner::Library).await;
         // The caller cannot repeat this request, so a grant whose response was lost must not stay.
         if request.outcome_unknown {
             client.withdraw_in_background(&mut request, &Handle::current());
@@ -287,6 +299,8 @@ impl IntoFuture for Hold {
         Box::pin(async move {
             self.begin_if_scheduled();
             let holder = self.prepare()?;
+            self.wait_for_previous_run(|it| *it == self.resource)
+                .await?;
             let pending = self.begin();
             let deadline = self.client.now().plus(self.wait);
             let result = self

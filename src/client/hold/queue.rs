@@ -17,7 +17,7 @@ const REQUEUE_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// Who has the request id, and deals with an unknown outcome.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Owner {
+pub(super) enum RequestIdOwner {
     Library,
     Caller,
 }
@@ -33,7 +33,7 @@ impl Client {
     pub async fn hold_with(&self, request: &mut AcquireRequest) -> Result<HeldLock, HoldError> {
         let (resource, deadline) = (request.resource.clone(), self.now().plus(request.wait));
         let pending = PendingHold::new(self, &resource, || self.now());
-        let acquisition = acquire(self, request, Owner::Caller);
+        let acquisition = acquire(self, request, RequestIdOwner::Caller);
         let result = self.unless_in_outage(deadline, acquisition).await;
         pending.end(&result);
         result
@@ -45,7 +45,7 @@ impl Client {
 pub(super) async fn acquire(
     client: &Client,
     request: &mut AcquireRequest,
-    owner: Owner,
+    owner: RequestIdOwner,
 ) -> Result<HeldLock, HoldError> {
     let deadline = client.now().plus(request.wait);
     let mut missed_turn = None;
@@ -83,12 +83,14 @@ pub(super) async fn acquire(
 async fn acquire_once(
     client: &Client,
     request: &mut AcquireRequest,
-    owner: Owner,
+    owner: RequestIdOwner,
 ) -> Result<HeldLock, HoldError> {
     let resource = request.resource.clone();
     // There is no await between the response and the handle, so a dropped future leaves no lease that would be renewed.
     match client.acquire_with(request).await? {
-        AcquireOutcome::Granted(grant) if owner == Owner::Caller && request.wait.is_zero() => {
+        AcquireOutcome::Granted(grant)
+            if owner == RequestIdOwner::Caller && (request.wait.is_zero() || grant.replayed) =>
+        {
             claim_or_leave(client, keep(client, grant)).await
         }
         AcquireOutcome::Granted(grant) => Ok(claim(client, keep(client, grant)).await?),

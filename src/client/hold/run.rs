@@ -1,7 +1,11 @@
 //! Holds a lock around a closure. The library then sees how the work ends, which decides about the minimum hold.
 
 use std::fmt;
-use std::slice;
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::pin::pin;
+use std::task::Poll;
+use std::{slice, thread};
 
 use futures_util::future::BoxFuture;
 
@@ -15,8 +19,8 @@ use crate::leases::lost::LockLost;
 
 /// Why [`Hold::run`] has failed. `E` is the error of the work, and `A` that of the hold.
 ///
-/// `?` converts it to `Box<dyn Error>` or `anyhow::Error`, even if `E` is one of these. They are no
-/// [`Error`](std::error::Error) themselves, so it has no `source`: match [`Work`](Self::Work) to get the original.
+/// `?` converts it to `Box<dyn Error>` or `anyhow::Error`, even if `E` is one of these. Those types do not implement
+/// [`Error`](std::error::Error), so `RunError` has no `source`: match [`Work`](Self::Work) to get the original.
 #[derive(Debug)]
 pub enum RunError<E, A = HoldError> {
     /// The work has not started. A hold inside the work never causes this.
@@ -63,7 +67,8 @@ impl Hold {
     ///
     /// The minimum hold stays only after a success. If the work returns an error or panics, if the lock is lost, or if
     /// this future is dropped during the work, the lock is released at once, unless the hold has
-    /// [`keep_after_failure`](Self::keep_after_failure).
+    /// [`keep_after_failure`](Self::keep_after_failure). A dropped future releases it in the background, so call
+    /// [`finish`](crate::Client::finish) before the program exits.
     ///
     /// The future is `Send` if the work and its result are. If the closure uses `?`, name its error, as in
     /// `Ok::<_, anyhow::Error>(())`. Without async code, use [`BlockingClient::run`](super::BlockingClient::run).
@@ -159,24 +164,36 @@ async fn run<R: HoldRequest, T, E>(
     let running = Running::new(&held);
     let result = tokio::select! {
         biased;
-        lost = first_loss(held.locks()) => Err(RunError::Lost(lost)),
-        result = work(&held) => result.map_err(RunError::Work),
+        lost = first_loss(held.locks()) => Ok(Err(RunError::Lost(lost))),
+        result = catch_panic(async { work(&held).await.map_err(RunError::Work) }) => result,
     };
-    running.end(result.is_ok());
+    running.end(matches!(result, Ok(Ok(_))));
     release(held, result).await
 }
 
-/// Releases the locks of work that has ended with `result`.
+async fn catch_panic<T>(work: impl Future<Output = T>) -> thread::Result<T> {
+    let mut work = pin!(work);
+    poll_fn(
+        |context| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))) {
+            Ok(poll) => poll.map(Ok),
+            Err(panic) => Poll::Ready(Err(panic)),
+        },
+    )
+    .await
+}
+
+/// Releases the locks of work that has ended with `result`. A panic of the work continues only afterwards, because it may end
+/// the runtime, and with it a release in the background.
 pub(super) async fn release<T, E, A>(
     held: impl Held,
-    result: Result<T, RunError<E, A>>,
+    result: thread::Result<Result<T, RunError<E, A>>>,
 ) -> Result<T, RunError<E, A>> {
     let ended = held.into_group().end().await;
-    let value = result?;
+    let value = result.unwrap_or_else(|panic| resume_unwind(panic))?;
     ended.map(|_| value).map_err(RunError::Lost)
 }
 
-/// Work that runs under these locks. Dropping it reports a failure, which covers a panic and a cancellation.
+/// Work that runs under these locks. Dropping it reports a failure, which covers a cancellation.
 pub(super) struct Running<'a>(&'a [HeldLock]);
 
 impl<'a> Running<'a> {
@@ -273,7 +290,7 @@ pub trait Held {
     /// Its locks, which are lost together.
     fn locks(&self) -> &[HeldLock];
 
-    /// The same, for their release.
+    /// Converts the handle to a group, which can release all its locks.
     fn into_group(self) -> HeldLocks;
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use fencepost_core::grant::{LeftHow, Ttl};
 use fencepost_core::limits::{RESOURCE_NAME_CHARS_MAX, WAIT_MS_MAX};
+use fencepost_core::parts::SEMAPHORE_SLOTS_MAX;
 use fencepost_core::resource::{Holder, ResourceName};
 use tokio::sync::oneshot;
 use tracing::warn;
@@ -27,9 +28,6 @@ use crate::base::cursor::Cursor;
 use crate::base::error::{Error, ErrorKind};
 use crate::base::outcome::LiveGrant;
 use crate::leases::slot_callers::SlotCaller;
-
-/// The most slots of a semaphore. They fit into one page of a list, which the first waiter reads again and again.
-const SLOTS_MAX: u32 = 64;
 
 /// The page size for that list.
 const PAGE_SIZE: u32 = 100;
@@ -163,8 +161,8 @@ impl HoldSlot {
 
     fn validate(&self) -> Result<(), Error> {
         let invalid = |field, limit| Err(Error::invalid("hold_slot", field, limit));
-        if !(1..=SLOTS_MAX).contains(&self.slots) {
-            return invalid("slots", format!("it must be 1 to {SLOTS_MAX}"));
+        if !(1..=SEMAPHORE_SLOTS_MAX).contains(&self.slots) {
+            return invalid("slots", format!("it must be 1 to {SEMAPHORE_SLOTS_MAX}"));
         }
         if self.hold.resource.as_str().chars().count() > NAME_CHARS_MAX {
             let limit = format!("the name of a semaphore has at most {NAME_CHARS_MAX} characters");
@@ -187,6 +185,10 @@ impl IntoFuture for HoldSlot {
             self.validate()?;
             self.hold.begin_if_scheduled();
             let search = SlotSearch::new(self.clone(), self.hold.prepare()?);
+            let prefix = search.prefix();
+            self.hold
+                .wait_for_previous_run(|it| it.as_str().starts_with(&prefix))
+                .await?;
             let pending = self.hold.begin();
             let result = search
                 .client()
@@ -399,8 +401,9 @@ impl SlotSearch {
         listed_at: BootInstant,
     ) -> Option<u32> {
         let (clock, prefix) = (&self.client().state.clock, self.prefix());
-        let number =
-            |name: &ResourceName| slot_number(name.as_str().strip_prefix(&prefix)?, SLOTS_MAX);
+        let number = |name: &ResourceName| {
+            slot_number(name.as_str().strip_prefix(&prefix)?, SEMAPHORE_SLOTS_MAX)
+        };
         loop {
             let interval = match watch.is_working() {
                 true => WATCHED_POLL_INTERVAL,
@@ -491,7 +494,8 @@ impl SlotSearch {
             let rest = grant.resource.as_str().strip_prefix(&prefix);
             if rest == Some(QUEUE) {
                 occupancy.queue = Some(grant);
-            } else if let Some(slot) = rest.and_then(|rest| slot_number(rest, SLOTS_MAX)) {
+            } else if let Some(slot) = rest.and_then(|rest| slot_number(rest, SEMAPHORE_SLOTS_MAX))
+            {
                 occupancy.slots.insert(slot, grant);
             }
         }

@@ -46,7 +46,8 @@ async fn a_panic_is_a_failure() {
     let client = client_on(ManualClock::new(), &node);
     let task = job(&client).run::<(), Infallible>(async |_| panic!("the job fails on purpose"));
     assert!(in_time(tokio::spawn(task)).await.unwrap_err().is_panic());
-    in_time(client.finish()).await;
+    // The release precedes the panic, which may end the program.
+    assert_eq!(client.unreleased(), []);
     assert_eq!(last_calls(&node), (0, 1));
 }
 
@@ -108,4 +109,51 @@ fn blocking_work_keeps_the_minimum_only_after_a_success() {
             (expected, expected == (1, 0))
         );
     }
+}
+
+#[tokio::test]
+async fn the_retry_of_a_cancelled_job_does_not_overtake_its_release() {
+    let slow = || Action::Slow(Duration::from_millis(300), Box::new(Action::Answer));
+    let node = FakeNode::start_with("release", slow).await;
+    let client = client_on(ManualClock::new(), &node);
+    let resources = ["a", "b"].map(|name| name.parse().unwrap());
+    macro_rules! cancel_and_retry {
+        ($hold:expr) => {
+            let job = || $hold.at_least(Ttl::default());
+            let has_started = tokio::sync::Notify::new();
+            let hangs = job().run(async |_| {
+                has_started.notify_one();
+                std::future::pending::<Result<(), ()>>().await
+            });
+            tokio::select! {
+                result = hangs => panic!("{result:?}"),
+                () = has_started.notified() => {}
+            }
+            assert!(!client.unreleased().is_empty());
+            let retry = job().run(async |_| Ok::<_, ()>(client.unreleased()));
+            assert_eq!(in_time(retry).await.unwrap(), []);
+        };
+    }
+    cancel_and_retry!(client.hold(&resources[0]));
+    cancel_and_retry!(client.hold_slot(&resources[0], 1));
+    cancel_and_retry!(client.hold_all(&resources));
+    cancel_and_retry!(client.hold_exclusive(&resources[0]));
+}
+
+#[tokio::test]
+async fn a_retry_fails_while_the_release_of_its_previous_run_hangs() {
+    let node = FakeNode::start_with("release", || Action::NoAnswer).await;
+    let client = client_on(ManualClock::new(), &node);
+    let lock = in_time(job(&client).release_on_mark_failed())
+        .await
+        .unwrap();
+    lock.mark_failed();
+    drop(lock);
+    let retry = job(&client).timeout(Duration::from_millis(100));
+    let error = in_time(retry.run(async |_| Ok::<_, ()>(()))).await;
+    let Err(RunError::NotAcquired(HoldError::Failed(error))) = error else {
+        panic!("{error:?}");
+    };
+    assert!(error.may_retry(), "{error}");
+    assert_eq!(node.count("acquire"), 1);
 }

@@ -62,7 +62,7 @@ async fn errors_that_come_at_once_are_retried_with_a_backoff() {
         (&["wait", "jobs"], Reason::HistoryLost),
     ] {
         let node = FakeNode::start(move |call, before| match (call, before) {
-            ("watch", 0) => Action::Watch(vec![Step::Send(10, vec![]), Step::Close]),
+            ("watch", 0) => Action::Watch(vec![Step::Send(20, vec![]), Step::Close]),
             ("watch", _) => Action::Fail(Failure::new(reason, "because")),
             _ => Action::Answer,
         })

@@ -3,10 +3,10 @@
 use fencepost_core::resource::ResourceName;
 use fencepost_proto::v1;
 
-use super::{Change, EventBatch, WatchOptions};
+use super::{Change, Follower, Update, WatchEvent};
 use crate::api::Client;
 use crate::base::backoff::RETRY_DELAY;
-use crate::base::error::{Error, ErrorKind};
+use crate::base::error::Error;
 use crate::transport::method::Inspect;
 
 impl Client {
@@ -20,35 +20,23 @@ impl Client {
     ///
     /// If the cluster cannot be reached at first, if it refuses this client, or if a response is not valid.
     pub async fn wait_until_free(&self, resource: &ResourceName) -> Result<(), Error> {
+        let mut follower = Follower::new(self, resource, None);
+        let mut has_answered = false;
         loop {
-            // The watch starts before the check, so that it reports every change after the check.
-            let mut watch = self.watch(WatchOptions::resource(resource));
-            let mut must_check = true;
-            while let Some(result) = watch.next().await {
-                let has_started = watch.cursor().is_some();
-                match result {
-                    Ok(batch) => must_check |= may_be_free(&batch),
-                    Err(error) if has_started && error.may_retry() => continue,
-                    // The next watch starts with a new check.
-                    Err(error) if matches!(error.kind(), ErrorKind::HistoryLost { .. }) => break,
-                    Err(error) => return Err(error),
-                }
-                while std::mem::take(&mut must_check) {
-                    match self.is_free(resource).await {
-                        Ok(true) => return Ok(()),
-                        Ok(false) => {}
-                        Err(error) if error.may_retry() => {
-                            must_check = true;
-                            tokio::time::sleep(RETRY_DELAY).await;
-                        }
-                        Err(error) => return Err(error),
-                    }
-                }
+            let may_be_free = match follower.next().await {
+                Ok(Update::Read(grant)) => grant.is_none(),
+                Ok(Update::Events(events)) => ends_last(&events),
+                Err(error) if has_answered && error.may_retry() => false,
+                Err(error) => return Err(error),
+            };
+            has_answered = true;
+            if may_be_free && self.is_free(resource).await? {
+                return Ok(());
             }
-            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
+    /// Retries through an outage.
     async fn is_free(&self, resource: &ResourceName) -> Result<bool, Error> {
         let request = v1::InspectRequest {
             resource: resource.to_string(),
@@ -56,17 +44,19 @@ impl Client {
         };
         let is_free =
             |response: v1::InspectResponse| Ok(response.grant.is_none() && response.queue == 0);
-        self.call::<Inspect, _>(request, is_free).await
+        loop {
+            match self.call::<Inspect, _>(request.clone(), is_free).await {
+                Err(error) if error.may_retry() => tokio::time::sleep(RETRY_DELAY).await,
+                result => return result,
+            }
+        }
     }
 }
 
 /// Returns whether a log entry may have freed the resource: its last event is an end. If the entry also grants
 /// the resource to the next holder, no check is needed.
-fn may_be_free(batch: &EventBatch) -> bool {
+fn ends_last(events: &[WatchEvent]) -> bool {
     let is_end =
         |change: &Change| matches!(change, Change::Ended { .. } | Change::LeftQueue { .. });
-    batch
-        .events
-        .last()
-        .is_some_and(|event| is_end(&event.change))
+    events.last().is_some_and(|event| is_end(&event.change))
 }

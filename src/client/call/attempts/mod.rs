@@ -219,10 +219,20 @@ impl Attempts {
         self.outcome_unknown |= error.outcome_unknown && self.is_write();
         self.causes.update_tls_refusals(&address, &error.cause);
         let must_not_repeat = error.outcome_unknown && self.retry_policy == RetryPolicy::Never;
+        let is_limit = matches!(
+            error.cause,
+            Cause::NodeError {
+                reason: "LIMIT",
+                ..
+            }
+        );
         let status = match error.next {
             NextStep::Recalled => NodeStatus::Recalling,
             NextStep::TrySameNode => NodeStatus::Usable,
             NextStep::Excused if self.is_new_work() => NodeStatus::Usable,
+            NextStep::BackOff(delay) if is_limit && self.operation == "acquire" => {
+                NodeStatus::Limited(delay)
+            }
             NextStep::BackOff(delay) if !must_not_repeat => NodeStatus::Overloaded(delay),
             _ => NodeStatus::Failed,
         };

@@ -17,7 +17,7 @@ pub(crate) struct Round {
     tried: Vec<Address>,
     /// The node that has recalled the last attempt, and gets the next one. It is set only between these two attempts.
     recalled_by: Option<Address>,
-    /// Set once a node has reported overload, until the round ends. That node is then the last in `tried`.
+    /// Set once a node has reported overload, until the round ends. An overloaded node is then the last in `tried`.
     overload: Option<BackoffReason>,
     /// The node whose overload ended the previous round. It stays the same during a round.
     overloaded_node: Option<Address>,
@@ -34,6 +34,8 @@ pub(super) enum NodeStatus {
     Failed,
     /// It ends the round, and may have asked for a delay.
     Overloaded(Option<Duration>),
+    /// The same, but the node is not to blame: the leader refuses this request for now, wherever it arrives.
+    Limited(Option<Duration>),
 }
 
 impl Round {
@@ -75,6 +77,7 @@ impl Round {
             NodeStatus::Usable => {}
             NodeStatus::Recalling => self.recalled_by = Some(address),
             NodeStatus::Failed => self.tried.push(address),
+            NodeStatus::Limited(delay) => self.overload = Some(BackoffReason::Overloaded(delay)),
             NodeStatus::Overloaded(delay) => {
                 self.tried.push(address);
                 self.overload = Some(BackoffReason::Overloaded(delay));

@@ -155,6 +155,11 @@ impl IntoFuture for HoldExclusive {
         Box::pin(async move {
             let name = self.0.resource.clone();
             let request = SideRequest::new(self.0, Side::Exclusive)?;
+            let resource = request.names.exclusive();
+            request
+                .hold
+                .wait_for_previous_run(|it| *it == resource)
+                .await?;
             let lock = request.run().await?;
             Ok(HeldExclusive::new(name, lock, request.names.all()))
         })

@@ -297,6 +297,17 @@ impl CleanupQueue {
         resources.into_iter().cloned().collect()
     }
 
+    /// The jobs for the resources that `matches` accepts.
+    pub(crate) fn jobs_of(&self, matches: impl Fn(&ResourceName) -> bool) -> Vec<JobId> {
+        let entries = self.entries.iter();
+        let matching = entries.filter(|(_, entry)| matches(entry.job.request.resource()));
+        matching.map(|(id, _)| *id).collect()
+    }
+
+    pub(crate) fn has_job(&self, id: JobId) -> bool {
+        self.entries.contains_key(&id)
+    }
+
     /// Until when a program that began to end at `began` waits: for a timeout after the newest request and after the last
     /// response, and at least briefly. `None` if the queue is empty.
     pub(crate) fn final_deadline(&self, began: BootInstant) -> Option<BootInstant> {

@@ -8,7 +8,7 @@ use super::{
     commands::{LONG, NO_WAIT, assert_invalid, unique},
     driver::Driver,
     fixture::{Backend, Fixture},
-    language::Language,
+    language::{Language, RUST},
     scheduled::{HOUR_MS, SECOND_MS, hold, request},
 };
 
@@ -23,7 +23,7 @@ pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>, language:
     for op in KINDS {
         for options in [&[][..], &[KEEP], &[MARK]] {
             only_a_failure_frees_the_lock(fixture, op, options).await;
-            a_cancellation_is_a_failure(fixture, op, options).await;
+            a_cancellation_is_a_failure(fixture, language, op, options).await;
         }
         if language.has_handle(op) {
             a_handle_needs_an_option(fixture, op).await;
@@ -135,14 +135,16 @@ async fn only_a_failure_frees_the_lock(
 
 async fn a_cancellation_is_a_failure(
     fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
+    language: Language,
     op: &str,
     options: &[&str],
 ) {
     let job = Job::start(driver, op, options).await;
     driver.send("cancel", &job.id);
     driver.expect(&job.id, "cancelled").await;
-    // A cancelled caller waits only briefly for its release.
-    for resource in job.resources.iter().filter(|_| !job.keeps_after_failure) {
+    // A dropped future in Rust cannot wait for its release.
+    let is_late = language.name == RUST.name && !job.keeps_after_failure;
+    for resource in job.resources.iter().filter(|_| is_late) {
         fixture.wait_until_free(resource).await;
     }
     job.assert_failed(fixture, "a cancellation").await;

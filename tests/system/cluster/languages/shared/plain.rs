@@ -108,8 +108,14 @@ pub(super) async fn refusals_delay_no_other_call(fixture: &mut Fixture) {
     inject(fixture, Fault::FrozenFollower, leader % 3 + 1);
 
     let fixture @ Fixture { driver, .. } = &*fixture;
-    for side in SIDES.repeat(12) {
-        Caller::new(fixture, side).request_with(json!({"resource": name}));
+    let callers = Vec::from_iter(
+        SIDES
+            .repeat(12)
+            .into_iter()
+            .map(|side| Caller::new(fixture, side)),
+    );
+    for caller in &callers {
+        caller.request_with(json!({"resource": name}));
     }
     meets_deadline("other calls beside refused ones", async || {
         let started = Instant::now();
@@ -125,4 +131,12 @@ pub(super) async fn refusals_delay_no_other_call(fixture: &mut Fixture) {
         Ok(())
     })
     .await;
+    for caller in &callers {
+        let has_ended = caller.has_printed("error") || caller.has_printed("not_acquired");
+        assert!(
+            !caller.has_started() && !has_ended,
+            "{} has not retried",
+            caller.id
+        );
+    }
 }
