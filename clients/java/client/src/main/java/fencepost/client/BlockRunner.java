@@ -2,15 +2,18 @@ package fencepost.client;
 
 import static fencepost.guard.InvalidArgumentException.required;
 
+import java.util.List;
 import java.util.function.Consumer;
 
 /** Runs the caller's block under one kind of lease, and tells that lease how the block ended. */
 final class BlockRunner<L> {
-  static final BlockRunner<Lease> LEASE = new BlockRunner<>(Lease::markFailed, Lease::close);
+  static final BlockRunner<Lease> LEASE =
+      new BlockRunner<>(Lease::markFailed, Lease::close, it -> Lease.endMinimum(List.of(it)));
   static final BlockRunner<LeaseGroup> GROUP =
-      new BlockRunner<>(LeaseGroup::markFailed, LeaseGroup::close);
+      new BlockRunner<>(LeaseGroup::markFailed, LeaseGroup::close, LeaseGroup::endMinimum);
   static final BlockRunner<ExclusiveLease> EXCLUSIVE =
-      new BlockRunner<>(ExclusiveLease::markFailed, ExclusiveLease::close);
+      new BlockRunner<>(
+          ExclusiveLease::markFailed, ExclusiveLease::close, ExclusiveLease::endMinimum);
 
   /** A method of the client that returns a lease, or refuses with an {@code X}. */
   interface Opener<L, X extends Exception> {
@@ -19,10 +22,12 @@ final class BlockRunner<L> {
 
   private final Consumer<L> markFailed;
   private final Consumer<L> close;
+  private final Consumer<L> endMinimum;
 
-  private BlockRunner(Consumer<L> markFailed, Consumer<L> close) {
+  private BlockRunner(Consumer<L> markFailed, Consumer<L> close, Consumer<L> endMinimum) {
     this.markFailed = markFailed;
     this.close = close;
+    this.endMinimum = endMinimum;
   }
 
   static <L, E extends Exception> LockedCall<L, Void, E> withoutResult(LockedBlock<L, E> block) {
@@ -66,6 +71,7 @@ final class BlockRunner<L> {
     try {
       markFailed.accept(lease);
       close.accept(lease);
+      endMinimum.accept(lease);
     } catch (RuntimeException e) {
       failure.addSuppressed(e);
     } finally {

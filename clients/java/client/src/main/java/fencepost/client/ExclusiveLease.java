@@ -80,6 +80,10 @@ public final class ExclusiveLease implements AutoCloseable, FencingTokens {
     lease.close();
   }
 
+  void endMinimum() {
+    Lease.endMinimum(List.of(lease));
+  }
+
   @Override
   public String toString() {
     return "ExclusiveLease[name=" + name + ", lease=" + lease + "]";

@@ -464,11 +464,22 @@ public final class Lease implements AutoCloseable, FencingTokens {
       finishClosing(leases);
     } catch (LeaseLostException loss) {
       // If only the last renewals have revealed the loss, they have kept the other locks.
-      List<Lease> kept = leases.stream().filter(Lease::dropMinimum).toList();
-      if (!kept.isEmpty()) {
-        awaitCleanup(kept);
-      }
+      releaseKept(leases);
       throw loss;
+    }
+  }
+
+  /** Ends the minimum of closed leases, because their block has failed after it closed them. */
+  static void endMinimum(List<Lease> leases) {
+    if (leases.get(0).mayFreeRetry()) {
+      releaseKept(leases);
+    }
+  }
+
+  private static void releaseKept(List<Lease> leases) {
+    List<Lease> kept = leases.stream().filter(Lease::dropMinimum).toList();
+    if (!kept.isEmpty()) {
+      awaitCleanup(kept);
     }
   }
 

@@ -101,6 +101,10 @@ public final class LeaseGroup implements AutoCloseable, FencingTokens {
     Lease.closeAll(leases);
   }
 
+  void endMinimum() {
+    Lease.endMinimum(leases);
+  }
+
   @Override
   public String toString() {
     return leases.toString();

@@ -66,6 +66,23 @@ class BlockTest {
     assertEquals(List.of(), held());
   }
 
+  private static void closeAndFail(AutoCloseable lease) throws Exception {
+    try (lease) {
+      throw new IOException("the disk is full");
+    }
+  }
+
+  @Test
+  void failureEndsTheMinimumAlsoIfTheBlockHasClosedItsLease() {
+    var error = IOException.class;
+    assertThrows(error, () -> client.hold("r", JOB, BlockTest::closeAndFail));
+    assertThrows(error, () -> client.holdAll(List.of("a", "b"), JOB, BlockTest::closeAndFail));
+    assertThrows(error, () -> client.holdExclusive("x", JOB, BlockTest::closeAndFail));
+    HoldOptions once = JOB.withKeepAfterFailure(true);
+    assertThrows(error, () -> client.hold("once", once, BlockTest::closeAndFail));
+    assertEquals(List.of("once"), held());
+  }
+
   // The throws clause shows that the compiler has inferred no wider exception.
   @Test
   void checkedExceptionKeepsItsTypeAndPrecedesALoss()
