@@ -248,3 +248,25 @@ async fn acquire_leaves_a_replayed_grant_that_it_cannot_renew() {
     }
     assert_eq!((node.count("release"), node.count("withdraw")), (0, 0));
 }
+
+#[tokio::test]
+async fn acquire_prints_a_short_grant_whose_response_was_slow() {
+    let node = FakeNode::start(|call, _| match call {
+        "acquire" => Action::Slow(Duration::from_millis(150), Box::new(Action::Answer)),
+        "renew" => Action::NoAnswer,
+        _ => Action::Answer,
+    })
+    .await;
+    node.configure(|node| node.lease_ms = 100);
+    let run = fencepost(&[
+        "acquire",
+        "jobs",
+        "--ttl",
+        "100ms",
+        "--endpoints",
+        &node.address,
+    ])
+    .await;
+    assert_eq!(run.code, Some(0), "{}", run.stderr);
+    assert_eq!(node.count("release"), 0);
+}

@@ -24,7 +24,8 @@ pub(super) enum RequestIdOwner {
 
 impl Client {
     /// As [`hold`](Self::hold), but under the request id of `request`, which may be that of
-    /// [another process](AcquireRequest::resume). If the client rejoins the queue, `request` gets a new id.
+    /// [another process](AcquireRequest::resume). If the client rejoins the queue, `request` gets a new id. Unlike
+    /// `hold`, this does not renew a lease first whose response was slow, so [check](HeldLock::check) it before the work.
     ///
     /// # Errors
     ///
@@ -88,6 +89,12 @@ async fn acquire_once(
     let resource = request.resource.clone();
     // There is no await between the response and the handle, so a dropped future leaves no lease that would be renewed.
     match client.acquire_with(request).await? {
+        // A short lease must not fail the call just because its response was slow.
+        AcquireOutcome::Granted(grant)
+            if owner == RequestIdOwner::Caller && grant.safe_until.is_some() =>
+        {
+            Ok(HeldLock::new(client, grant))
+        }
         AcquireOutcome::Granted(grant)
             if owner == RequestIdOwner::Caller && (request.wait.is_zero() || grant.replayed) =>
         {
