@@ -110,7 +110,7 @@ def locks(run: Run, cluster: Cluster) -> None:
     # Each asks again when its release has returned, so the next release may precede that commit.
     two = replace(hot, holders=2, pause_ms=0)
     for row, case, times_of in (
-        ("a free lock", free, History.acquire_times),
+        ("an uncontended lock", free, History.acquire_times),
         ("hand-over of one hot lock", hot, History.hand_over_times),
         ("hand-over with eight hot locks", eight, History.hand_over_times),
         ("hand-over between only two holders", two, History.hand_over_times),
@@ -122,7 +122,7 @@ def locks(run: Run, cluster: Cluster) -> None:
 def several(run: Run, cluster: Cluster) -> None:
     run.warm_up(cluster, cluster.leader().zone, slots=0)
     unit = run.lay_out(run.round_trip_ms, run.round_trip_ms)
-    row = "eight free resources in one hold with a wait"
+    row = "eight uncontended resources in one hold with a wait"
     # A peer needs 17 round trips for each hold and its release, so enough samples take longer.
     free = Load(300 * unit, 5 * unit, locks=8, pause_ms=unit, work_ms=unit / 4)
     for column, history in _with_each_ttl(run, cluster, row, free):
@@ -152,7 +152,7 @@ def slots(run: Run, cluster: Cluster) -> None:
     # The work takes much longer than a hand-over, so that waiters find all slots taken.
     full = replace(free, duration_ms=800 * unit, holders=12, resources=3, work_ms=40 * unit)
     for row, case, times_of in (
-        ("a free slot of a semaphore", free, History.acquire_times),
+        ("an uncontended slot of a semaphore", free, History.acquire_times),
         ("hand-over of a slot after a long job", full, History.hand_over_times),
     ):
         for column, history in _with_each_ttl(run, cluster, row, case):
@@ -170,7 +170,7 @@ def shared(run: Run, cluster: Cluster) -> None:
     unit = run.lay_out(run.round_trip_ms, run.round_trip_ms)
     free = Load(100 * unit, 5 * unit, pause_ms=unit, work_ms=unit / 4)
     for side in both:
-        row = f"a free {side} hold"
+        row = f"an uncontended {side} hold"
         for column, history in _with_each_ttl(run, cluster, row, replace(free, sides=(side,))):
             _add_round_trips(run, row, column, history.acquire_times(side), unit)
 
@@ -214,7 +214,7 @@ def calls(run: Run, cluster: Cluster) -> None:
             # Among hundreds of holds, the few calls with which a client starts do not show.
             holds = load.run(cluster, zone, Load(4000, 0, sides=sides)).hold_count()
             each = (cluster.received_calls(zone) - before) / holds
-        row = f"calls for a free {kind} hold, without the one that releases it"
+        row = f"calls for an uncontended {kind} hold, without the one that releases it"
         run.report.add(row, cluster.name, f"**{each - 1:.1f}**")
 
 

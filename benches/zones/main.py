@@ -6,12 +6,13 @@ benches/zones/README.md describe the method. A whole run takes about 12 minutes 
 other programs should not run meanwhile.
 
 groups of rows:
-  locks     a free lock, and hand-overs with one hot lock, eight, or two holders, in round trips
-  several   eight free resources in one hold with a wait, in round trips
+  locks     an uncontended lock, and hand-overs with one hot lock, eight, or two holders,
+            in round trips
+  several   eight uncontended resources in one hold with a wait, in round trips
   reads     a linearizable read of a lock's state, with 1, 8 and 64 callers, in round trips
-  slots     a free slot of a semaphore, and the hand-over of one, in round trips
-  shared    free holds and hand-overs of a shared lock, in round trips
-  calls     the calls that the leader receives for a free ordinary, shared or exclusive hold
+  slots     an uncontended slot of a semaphore, and the hand-over of one, in round trips
+  shared    uncontended holds and hand-overs of a shared lock, in round trips
+  calls     the calls that the leader receives for an uncontended ordinary, shared or exclusive hold
   jobs      32 workers with 32 slots and jobs of 200 ms, with round trips of 2 ms and syncs of 4 ms
   restarts  an acquire before and after the leader's restart, with one node 30 ms away
   commands  `fencepost hold` and `etcdctl lock` with TLS, while one node is near, far or off

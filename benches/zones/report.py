@@ -21,10 +21,10 @@ COLUMNS = OUR_COLUMNS + OTHER_COLUMNS
 
 # The manual has these rows even if fencepost wins them.
 MAIN_ROWS = {
-    "a free lock, in round trips",
+    "an uncontended lock, in round trips",
     "hand-over of one hot lock, in round trips",
     "hand-over between only two holders, in round trips",
-    "eight free resources in one hold with a wait, in round trips",
+    "eight uncontended resources in one hold with a wait, in round trips",
     "a read of a lock's state with one caller, in round trips",
     "a read of a lock's state with eight callers, in round trips",
     "a command while all nodes are near, ms",

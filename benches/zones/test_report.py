@@ -7,7 +7,7 @@ import pytest
 from report import BEGIN, END, MANUAL, README, SHORT_TTL_COLUMN, Report
 
 EMPTY_PAGE = f"before\n{BEGIN}\nan old table\n{END}\nafter\n"
-MAIN_ROW = "a free lock, in round trips"
+MAIN_ROW = "an uncontended lock, in round trips"
 
 
 @pytest.fixture

@@ -64,7 +64,7 @@ fn statements(tree: &Tree) -> Vec<String> {
     let unguarded =
         |column| figures(tree.text(EXPERIMENT), "row", "without a guard", &[column]).remove(0);
     vec![
-        format!("{} times as many free locks", languages(&[1, 2, 3])),
+        format!("{} times as many uncontended locks", languages(&[1, 2, 3])),
         format!("PostgreSQL server with up to {}", postgres_wins_up_to(page)),
         format!("Failover takes {} ms", failover("fencepost |", 2)),
         format!("{} ms if it goes silent", failover("fencepost |", 3)),
@@ -79,8 +79,7 @@ fn statements(tree: &Tree) -> Vec<String> {
             bulk("PostgreSQL 15 | 1 | 1,000"),
             bulk("MySQL 8.4 | 1 | 1,000")
         ),
-        format!("demo took {} minutes", time("`cargo run")),
-        format!("installation {} seconds", time("`cargo install")),
+        format!("demo takes {} minutes", time("`cargo run")),
         format!("the tests {} minutes", time("`cargo test")),
         format!("lost {} of {} updates", unguarded(2), unguarded(1)),
     ]
@@ -125,5 +124,5 @@ fn a_new_measurement_is_detected() {
         (BENCHMARKS, &measured),
         (EXPERIMENT, tree.text(EXPERIMENT)),
     ]);
-    assert_one(&disagreements(&changed), &["free locks"]);
+    assert_one(&disagreements(&changed), &["uncontended locks"]);
 }

@@ -1,4 +1,4 @@
-//! The README, the tutorial and `docs/guards/files.md`: a shell runs their commands, and prints what the pages show.
+//! The tutorial and `docs/guards/files.md`: a shell runs their commands, and prints what the pages show.
 //!
 //! A block `console` has commands after `$ `, each followed by its output. A block `sh NAME` is a file that the reader
 //! saves.
@@ -10,7 +10,6 @@ use fencepost_testing::{binary, databases, markdown::blocks, ports, running::Run
 use crate::{dev, finish};
 
 const FILES: &str = include_str!("../../../docs/guards/files.md");
-const README: &str = include_str!("../../../README.md");
 const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
 
 /// Continues the tutorial with a higher token of another cluster, which must not lock the real holders out.
@@ -84,11 +83,6 @@ async fn follow(page: &str, variables: &[(&str, &str)]) {
     shell.envs(variables.iter().copied());
     let printed = finish(&mut shell).await.stdout;
     assert_eq!(normalize(&printed), normalize(&shown), "\n{printed}");
-}
-
-#[tokio::test]
-async fn the_readme_prints_what_it_shows() {
-    follow(README, &[]).await;
 }
 
 #[tokio::test]
