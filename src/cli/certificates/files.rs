@@ -11,6 +11,7 @@ use fencepost_core::{input_file, limits::PEM_FILE_BYTES_MAX};
 use fencepost_tls::pem;
 use rustls::pki_types::CertificateDer;
 
+use super::gitignore;
 use crate::output::exit::{Failure, UNEXPECTED, USAGE};
 
 /// A certificate and its key: `NAME.pem` and `NAME-key.pem`.
@@ -33,7 +34,7 @@ impl Pair {
         Some(Self::new(path.parent()?, name))
     }
 
-    /// Writes both files. Replaces existing ones only if `force` is set.
+    /// Writes both files, and makes Git ignore the key. Replaces existing ones only if `force` is set.
     pub(crate) fn write(&self, certificate: &str, key: &str, force: bool) -> Result<(), Failure> {
         if !force
             && let Some(existing) = [&self.key, &self.certificate]
@@ -43,6 +44,7 @@ impl Pair {
             return Err(exists(existing));
         }
         write(&self.key, key, 0o600, force)?;
+        gitignore::add(&self.key);
         write(&self.certificate, certificate, 0o644, force)
     }
 }

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 
-use crate::certificates::access_token::AccessToken;
+use crate::certificates::{access_token::AccessToken, gitignore};
 use crate::output::exit::{self, Failure, USAGE};
 use crate::output::{OutputFormat, console};
 
@@ -23,7 +23,7 @@ Without --file, the first line of the output is the token, and the second line i
 Example:
   fencepost token --file nightly.token    # writes the token, and prints its hash")]
 pub(crate) struct Args {
-    /// Write the token to a new file that only you can read
+    /// Write the token to a new file that only you can read, and list it in the .gitignore beside it
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
 }
@@ -42,6 +42,7 @@ pub(crate) fn run(args: &Args) -> exit::CommandResult {
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(0o600).open(path);
     writeln!(file.map_err(cannot_write)?, "{token}").map_err(cannot_write)?;
+    gitignore::add(path);
     writeln!(stdout, "{hash}")?;
     Ok(())
 }

@@ -20,7 +20,8 @@ use crate::session::connection;
     arg_required_else_help = true,
     after_help = "\
 A certificate authority (CA) signs the certificates of all nodes and callers. Each node needs ca.pem, its own \
-certificate and the key of this certificate. Keep ca-key.pem off the nodes: it can create nodes and callers.
+certificate and the key of this certificate. Keep ca-key.pem off the nodes: it can create nodes and callers. The commands add \
+*-key.pem to the .gitignore beside the keys.
 
 Examples:
   fencepost cert ca                                               # ca.pem, ca-key.pem
