@@ -1,4 +1,5 @@
-# Three nodes on one machine, without TLS: `docker compose up --wait` in this directory. docs/containers.md has more.
+# Three nodes on one machine, without TLS. Run `docker compose up --detach` in this directory, and after the first start,
+# `fencepost cluster form`. No service may run that: without the volumes, it would free all locks. docs/containers.md has more.
 name: fencepost
 
 x-node: &node
@@ -19,9 +20,6 @@ x-settings: &settings
   FENCEPOST_HTTP_LISTEN: 0.0.0.0:7300
   FENCEPOST_PEERS: 1=node-1:7200,2=node-2:7200,3=node-3:7200
   FENCEPOST_AUTO_REPLACE: "true"
-  # Empty nodes form a cluster by themselves, with all locks free. If the locks matter, remove this line, and run
-  # `fencepost cluster form` after the first start.
-  FENCEPOST_JOIN: "false"
   FENCEPOST_INSECURE: "true"
 
 # Clients connect to the address that the leader advertises, so each node advertises its port on the host. Clients in

@@ -41,7 +41,13 @@ async fn a_bundle_has_no_secret_but_the_key_of_its_node() {
     let parent = scratch::in_memory();
     let printed = run(parent.path(), INIT, 0).await;
     assert_eq!(printed.stderr, "");
-    for part in ["Back up prod", "b.test.pem  until 20", "prod/b.test.tar"] {
+    let next = "fencepost cluster form --dir prod";
+    for part in [
+        next,
+        "Back up prod",
+        "b.test.pem  until 20",
+        "prod/b.test.tar",
+    ] {
         assert!(printed.stdout.contains(part), "{}", printed.stdout);
     }
     let files = files(parent.path());
@@ -50,6 +56,8 @@ async fn a_bundle_has_no_secret_but_the_key_of_its_node() {
     assert_eq!(bundle.matches("BEGIN PRIVATE KEY").count(), 1);
     let token = files["app.token"].trim();
     assert!(!bundle.contains(token) && !printed.stdout.contains(token));
+    // Without this mark, the installer of 0.2.0 lets the node form a cluster.
+    assert!(bundle.contains("fencepost-formed"));
     let settings = settings(bundle);
     assert_eq!(settings["join"], true.into());
     assert_eq!(settings["advertise"], "b.test:7100".into());
@@ -307,11 +315,6 @@ async fn mistakes_with_the_directory_are_named() {
             "fencepost cluster install a.test.tar --dir .".to_owned(),
             2,
             "takes no --dir",
-        ),
-        (
-            "fencepost cluster init --issuer b one.test".to_owned(),
-            0,
-            "One host means one machine",
         ),
     ];
     let cases = cases

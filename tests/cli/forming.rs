@@ -1,9 +1,10 @@
 //! `fencepost cluster form`, without which nodes with the default settings form no cluster.
 
-use fencepost_proto::v1::Role;
-use fencepost_testing::{nodes::Cluster, waiting::wait_until};
+use std::{fs, time::Duration};
 
-use crate::forming_permit::wait_for_reason;
+use fencepost_proto::v1::Role;
+use fencepost_testing::nodes::{Cluster, pages};
+use fencepost_testing::waiting::{TIMEOUT, eventually, wait_until};
 
 const STEP: &str = "run `fencepost cluster form`";
 const ALL_EMPTY: &str = "all nodes in `peers` are empty";
@@ -11,6 +12,7 @@ const ALL_EMPTY: &str = "all nodes in `peers` are empty";
 async fn prepare(has_node_ids: bool) -> Cluster {
     let mut cluster = Cluster::patient().await;
     cluster.use_default_join();
+    cluster.set_flag("issuer", "prod");
     if !has_node_ids {
         cluster.omit_node_ids();
     }
@@ -33,6 +35,15 @@ async fn formed(has_node_ids: bool) -> Cluster {
     cluster.wait_for_grant(1, "held").await;
     cluster.wait_until_caught_up().await;
     cluster
+}
+
+/// Waits until the node gives this reason why it is not ready.
+async fn wait_for_reason(cluster: &Cluster, node: u64, text: &str) {
+    eventually(text, TIMEOUT, async || {
+        let page = pages::get(cluster.layout.http_address(node), "/readyz").await;
+        page.ok().filter(|(_, reason)| reason.contains(text))
+    })
+    .await;
 }
 
 async fn wait_until_seen(cluster: &Cluster, node: u64) {
@@ -114,6 +125,7 @@ async fn one_node_with_data_prevents_a_new_cluster() {
 async fn the_emptied_first_node_of_a_grown_cluster_listens_before_it_forms_one() {
     let mut cluster = Cluster::new(1).await;
     cluster.use_default_join();
+    cluster.set_flag("issuer", "prod");
     cluster.start(1);
     form(&cluster, &[], 0, "Formed cluster").await;
     for node in [2, 3] {
@@ -172,4 +184,96 @@ async fn the_command_says_what_keeps_the_nodes_from_forming() {
 
     let in_time = ["--not-after", "2999-01-01T00:00:00Z"];
     form(&cluster, &in_time, 0, "Formed cluster").await;
+}
+
+/// The installers of earlier releases have left this file in the directories of blank nodes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_permit_of_an_earlier_release_forms_no_cluster() {
+    for text in ["first installation\n", ""] {
+        let mut cluster = prepare(false).await;
+        for node in 1..=3 {
+            let directory = cluster.layout.data_dir(node);
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join("MAY-FORM"), text).unwrap();
+        }
+        cluster.start_all();
+        for node in 1..=3 {
+            wait_for_reason(&cluster, node, "forms no cluster by itself").await;
+        }
+        form(&cluster, &[], 0, "Formed cluster").await;
+    }
+}
+
+/// Outdated bundles list only this node, or nodes that are gone.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_only_gets_calls_of_the_cluster_forms_no_other() {
+    let mut cluster = formed(false).await;
+    let first = cluster.layout.client_address(1).to_string();
+    for peers in [&[1][..], &[1, 4, 5]] {
+        cluster.lose_volume(1);
+        start_with_peers(&mut cluster, 1, peers);
+        wait_until_seen(&cluster, 1).await;
+        form(&cluster, &["--endpoints", &first], 3, "has seen a cluster").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_default_issuer_serves_an_existing_cluster_but_no_new_one() {
+    let mut cluster = Cluster::patient().await;
+    cluster.omit_node_ids();
+    cluster.replace_after(Duration::from_millis(500));
+    // With `join` turned off, as all releases can.
+    cluster.start_and_wait().await;
+    cluster.kill_all();
+    cluster.use_default_join();
+    cluster.start_and_wait().await;
+    form(&cluster, &[], 0, "has formed already").await;
+
+    // The node with the lowest id is the one that would create a cluster.
+    cluster.lose_volume(1);
+    cluster.start(1);
+    let replaced = cluster.run_command(&["cluster", "replace-node", "1"]).await;
+    assert!(replaced.status.success(), "{replaced:?}");
+    start_with_peers(&mut cluster, 7, &[1, 2, 3, 7]);
+    let address = cluster.layout.peer_address(7).to_string();
+    wait_for_reason(&cluster, 7, &format!("add-node 8 {address}")).await;
+    let add = ["cluster", "add-node", "8", &address, "--promote"];
+    let added = cluster.run_command(&add).await;
+    assert!(added.status.success(), "{added:?}");
+
+    // "Lost disks"
+    cluster.kill(7);
+    for node in 1..=3 {
+        cluster.lose_volume(node);
+    }
+    cluster.start_all();
+    form(&cluster, &[], 3, "use --issuer fencepost").await;
+    cluster.kill_all();
+    cluster.set_flag("issuer", "fencepost");
+    cluster.start_all();
+    form(&cluster, &[], 0, "Formed cluster").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_new_nodes_advise_different_ids() {
+    let mut cluster = Cluster::new(1).await;
+    cluster.omit_node_ids();
+    cluster.start_and_wait().await;
+    cluster.use_default_join();
+    let commands = [(2, 4), (3, 5)].map(|(node, id)| {
+        start_with_peers(&mut cluster, node, &[1, 2, 3]);
+        let address = cluster.layout.peer_address(node);
+        (node, format!("cluster add-node {id} {address}"))
+    });
+    for (node, command) in &commands {
+        wait_for_reason(&cluster, *node, command).await;
+    }
+    for (_, command) in &commands {
+        let output = cluster
+            .run_command(&Vec::from_iter(command.split(' ')))
+            .await;
+        assert!(output.status.success(), "{output:?}");
+        let advice = String::from_utf8_lossy(&output.stdout);
+        assert!(advice.contains("a voter automatically"), "{advice}");
+    }
 }

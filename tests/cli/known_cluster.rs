@@ -2,21 +2,36 @@
 
 use std::{fs, path::Path};
 
-use fencepost_testing::waiting::{TIMEOUT, eventually};
 use fencepost_testing::{binary::fencepost, nodes::Cluster, process::Process, scratch};
 
 use crate::secured_node::expect;
 use crate::{Run, binary, fake_cluster::assert_says, finish};
 
 const STATUS: &str = "cluster status --dir . --strict";
+const FORM: &str = "fencepost cluster form --dir .";
+const FORM_WITHOUT_DIR: &str = ". ./ops.env; fencepost cluster form";
 const AS_APP: &str = ". ./app.env; fencepost hold report -- echo held";
 
 async fn run(directory: &Path, command: &str) -> Run {
     finish(binary().current_dir(directory).args(command.split(' '))).await
 }
 
-/// Starts a new cluster of one node with the files of the directory. Returns its first status.
-async fn form(directory: &Path, ports: &Cluster, data: &str) -> (Process, Run) {
+/// Makes `directory` that of a cluster of one node.
+async fn init(directory: &Path, ports: &Cluster) {
+    let (client, peer) = (ports.layout.client_address(1), ports.layout.peer_address(1));
+    let init = format!("cluster init --issuer prod --dir . {}", peer.ip());
+    assert_says(&run(directory, &init).await, 0, "cluster form --dir .");
+    let settings = format!("issuer = 'prod'\nlisten = '{client}'\npeer_listen = '{peer}'\n");
+    fs::write(directory.join("settings.toml"), settings).unwrap();
+    assert_says(
+        &run(directory, "cluster bundle").await,
+        0,
+        "until `fencepost cluster form",
+    );
+}
+
+/// Starts the node with the files of the directory, and this directory for its data.
+fn start_node(directory: &Path, ports: &Cluster, data: &str) -> Process {
     let (peer, http) = (ports.layout.peer_address(1), ports.layout.http_address(1));
     let host = peer.ip();
     let command = format!(
@@ -24,12 +39,7 @@ async fn form(directory: &Path, ports: &Cluster, data: &str) -> (Process, Run) {
          --tls-cert {host}.pem --tls-key {host}-key.pem --access-file access.toml"
     );
     let mut serve = fencepost(&Vec::from_iter(command.split(' ')));
-    let node = Process::spawn(serve.env("FENCEPOST_JOIN", "false").current_dir(directory));
-    let status = eventually("a cluster forms", TIMEOUT, async || {
-        let status = run(directory, "cluster status --dir .").await;
-        (status.code == Some(0)).then_some(status)
-    });
-    (node, status.await)
+    Process::spawn(serve.current_dir(directory))
 }
 
 async fn a_directory_ignores_a_variable_for_another_cluster(directory: &Path) {
@@ -51,27 +61,24 @@ async fn a_directory_ignores_a_variable_for_another_cluster(directory: &Path) {
 }
 
 #[tokio::test]
-async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
+async fn a_directory_forms_one_cluster_and_notices_another() {
     let (directory, ports) = (scratch::in_memory(), Cluster::new(1).await);
     let path = directory.path();
-    let (client, peer) = (ports.layout.client_address(1), ports.layout.peer_address(1));
-    let init = format!("cluster init --issuer prod --dir . {}", peer.ip());
-    assert_says(&run(path, &init).await, 0, "second cluster");
-    let settings = format!("issuer = 'prod'\nlisten = '{client}'\npeer_listen = '{peer}'\n");
-    fs::write(path.join("settings.toml"), settings).unwrap();
-    let updated_bundle_is_marked = async || {
-        let update = run(path, "cluster bundle").await;
-        assert_says(&update, 0, "new  ");
-        let bundle = fs::read_to_string(path.join(format!("{}.tar", peer.ip())));
-        let is_marked = bundle.unwrap().contains("fencepost-formed");
-        assert_eq!(update.stdout.contains("form no second cluster"), is_marked);
-        is_marked
-    };
-    assert!(!updated_bundle_is_marked().await);
-
-    let (first, status) = form(path, &ports, "first").await;
-    assert_says(&status, 0, "the bundles would form a second cluster");
-    assert!(updated_bundle_is_marked().await);
+    init(path, &ports).await;
+    let first = start_node(path, &ports, "first");
+    let steps = [
+        ("cp *.tar bundle.before", 0, ""),
+        (FORM, 0, "Formed cluster"),
+        (
+            ". ./app.env; test $FENCEPOST_CLUSTER_ID = $(cat cluster-id)",
+            0,
+            "",
+        ),
+        (AS_APP, 0, "held"),
+        (FORM, 0, "has formed already"),
+        ("fencepost cluster bundle; cmp *.tar bundle.before", 0, ""),
+    ];
+    expect(path, "", &steps).await;
     // As an editor on Windows saves it.
     let id = fs::read_to_string(path.join("cluster-id")).unwrap();
     fs::write(
@@ -88,8 +95,17 @@ async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
     a_directory_ignores_a_variable_for_another_cluster(path).await;
 
     drop(first);
-    let (_second, status) = form(path, &ports, "second").await;
-    assert_says(&run(path, STATUS).await, 3, id.trim());
+    let _second = start_node(path, &ports, "second");
+    // "Lost disks"
+    let steps = [
+        (FORM, 3, "names an earlier cluster"),
+        (FORM_WITHOUT_DIR, 0, "Formed cluster"),
+        (FORM, 3, "but this directory to cluster"),
+        (". ./app.env; printenv FENCEPOST_CLUSTER_ID", 0, id.trim()),
+    ];
+    expect(path, "", &steps).await;
+    let status = run(path, STATUS).await;
+    assert_says(&status, 3, id.trim());
     let (_, accept) = status.stderr.split_once("run: ").unwrap();
     let steps = [
         (AS_APP, 125, "Pinned applications"),
@@ -112,6 +128,46 @@ async fn a_directory_marks_its_later_bundles_and_notices_another_cluster() {
     expect(path, "", &steps).await;
     assert_eq!(run(path, STATUS).await.code, Some(0));
     a_file_that_cannot_be_compared_is_a_warning(path).await;
+}
+
+#[tokio::test]
+async fn a_repeat_completes_an_interrupted_forming_in_each_copy() {
+    let (directory, ports) = (scratch::in_memory(), Cluster::new(1).await);
+    let path = directory.path();
+    init(path, &ports).await;
+    let _node = start_node(path, &ports, "data");
+    let in_copy =
+        format!("cd copy; {FORM}; . ./app.env; test $FENCEPOST_CLUSTER_ID = $(cat ../cluster-id)");
+    let steps = [
+        (
+            "mkdir copy; cp *.toml *.pem *.env pin-cluster-id copy",
+            0,
+            "",
+        ),
+        // The cluster forms, and the directory does not learn of it, as after a lost reply.
+        (FORM_WITHOUT_DIR, 0, "Formed cluster"),
+        ("rm app.env; mkdir app.env", 0, ""),
+        (FORM, 1, "Repeat the command"),
+        ("test -s cluster-id; rmdir app.env", 0, ""),
+        (FORM, 0, "app.env pins cluster"),
+        (AS_APP, 0, "held"),
+        (&in_copy, 0, "has formed already"),
+    ];
+    expect(path, "", &steps).await;
+}
+
+#[tokio::test]
+async fn forming_pins_nothing_if_the_directory_has_opted_out() {
+    let (directory, ports) = (scratch::in_memory(), Cluster::new(1).await);
+    let path = directory.path();
+    init(path, &ports).await;
+    let _node = start_node(path, &ports, "data");
+    let steps = [
+        ("rm pin-cluster-id", 0, ""),
+        (FORM, 0, "app.env accepts any cluster"),
+        ("test -s cluster-id; grep -c CLUSTER_ID app.env", 1, "0"),
+    ];
+    expect(path, "", &steps).await;
 }
 
 /// The node reads the directory's own access file, so this damages a copy.

@@ -21,7 +21,7 @@ mod failures;
 mod fake_cluster;
 mod follow_members;
 mod forming;
-mod forming_permit;
+mod gitignore;
 mod guard_login;
 mod guard_redis;
 mod guard_register;

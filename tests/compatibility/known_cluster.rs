@@ -35,7 +35,7 @@ fn a_blank_node_that_has_seen_a_cluster_forms_no_other() {
 }
 
 #[test]
-fn a_directory_notices_another_cluster_and_its_bundles_stay_marked() {
+fn a_directory_notices_another_cluster_and_keeps_its_bundles() {
     for archive in recorded(ARCHIVE) {
         let shell = unpack(&archive);
         let update = shell.text("cluster bundle --dir prod");
@@ -44,16 +44,17 @@ fn a_directory_notices_another_cluster_and_its_bundles_stay_marked() {
         let nodes: toml::Table = read(&shell.path("prod/nodes.toml")).parse().unwrap();
         let host = nodes["1"].as_str().unwrap();
         let peer = format!("{host}:{}", ports::free());
-        let mut node = shell.start_forming(&format!(
+        let mut node = shell.start(&format!(
             "{SERVE} --data-dir second --listen {host}:0 --peer-listen {peer} --peers 1={peer} --tls-ca prod/ca.pem \
              --tls-cert prod/{host}.pem --tls-key prod/{host}-key.pem --access-file prod/access.toml"
         ));
         let client = &listening(&mut node)["client"];
         let settings = format!("issuer = 'prod'\nlisten = {client}\npeer_listen = '{peer}'\n");
         fs::write(shell.path("prod/settings.toml"), settings).unwrap();
-        // Unlike a status, this call waits until the cluster has formed.
+        let refused = shell.command("cluster form --dir prod").output().unwrap();
+        assert_eq!(refused.status.code(), Some(3), "{refused:?}");
         shell.text(&format!(
-            "list --endpoints {client} --ca prod/ca.pem --cert prod/ops.pem --key prod/ops-key.pem"
+            "cluster form --endpoints {client} --ca prod/ca.pem --cert prod/ops.pem --key prod/ops-key.pem"
         ));
         let status = |code| {
             let mut command = shell.command("cluster status --dir prod --strict");
@@ -66,10 +67,10 @@ fn a_directory_notices_another_cluster_and_its_bundles_stay_marked() {
         let expected = format!("this directory to cluster {}", known.trim());
         assert!(warning.contains(&expected), "{warning}");
 
-        // The directory now accepts the new cluster. A bundle without the mark would still cause a warning.
+        // The directory now accepts the new cluster.
         fs::remove_file(shell.path("prod/cluster-id")).unwrap();
         if shell.path("prod/pin-cluster-id").exists() {
-            // Its applications still pin the old one. `cluster bundle` would correct that, but also mark the bundles.
+            // Its applications still pin the old one.
             let (expected, warning) = (format!("app.env pins cluster {}", known.trim()), status(3));
             assert!(warning.contains(&expected), "{warning}");
             fs::remove_file(shell.path("prod/app.env")).unwrap();

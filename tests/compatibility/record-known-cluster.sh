@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Packs into ARCHIVE the files with which BINARY remembers a cluster.
 #
-#   prod/    a directory of `cluster init` for the host IP that has seen its cluster, with the marked bundle;
+#   prod/    a directory of `cluster init` for the host IP that has seen its cluster, with its bundle;
 #            it has `pin-cluster-id`, and the id in app.env
 #   blank/   the data directory of node 3, which has lost its data and then seen its cluster
 set -euo pipefail

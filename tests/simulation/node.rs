@@ -96,6 +96,7 @@ fn settings(control: &Control, host: Host) -> Sources {
     });
     let mut flags = vec![
         ("data-dir", "simulated".to_owned()),
+        ("issuer", "fencepost".to_owned()),
         ("audit-log", "simulated.log".to_owned()),
         ("insecure", "true".to_owned()),
         ("listen", address(host, CLIENT_PORT).to_string()),

@@ -36,9 +36,9 @@ TOML file (peer_listen). Flags override variables, variables override the file, 
 defaults.
 
 Examples:
-  fencepost serve --data-dir data --peers 1=127.0.0.1:7200           # a single node; then: fencepost cluster form
-  fencepost serve --config node-1.toml --check                       # prints the settings
-  fencepost serve --node-id 4 --data-dir data-4 --peers 1=host:7200  # then: fencepost cluster add-node
+  fencepost serve --issuer test --data-dir data --peers 1=127.0.0.1:7200   # a single node; then: fencepost cluster form
+  fencepost serve --config node-1.toml --check                             # prints the settings
+  fencepost serve --config node-4.toml --node-id 4                         # then: fencepost cluster add-node
 
 A node with an empty data directory waits for an operator. `fencepost dev` starts a cluster with one command.
 

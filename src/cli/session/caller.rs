@@ -327,7 +327,7 @@ fn explain(error: &Error, next: &NextStep, caller: &Caller) -> Failure {
         ErrorKind::Unavailable => failure
             .hint("It is safe to try again. Is the cluster running, and are these its nodes?"),
         ErrorKind::Exhausted if is_register_full => failure.hint(
-            "Waiting does not help. In docs/repairing-a-cluster.md, see \"A full guard register\".",
+            "Waiting does not help. In docs/reference/cluster.md, see \"A full guard register\".",
         ),
         ErrorKind::Exhausted => failure.hint("The request had no effect. Try again later."),
         ErrorKind::ClusterMismatch(mismatch) if mismatch.first_endpoint.is_none() => failure.hint(

@@ -11,7 +11,7 @@ use std::{
 use fencepost_core::{input_file, limits::SMALL_FILE_BYTES_MAX};
 
 use super::{
-    ClusterSetup, Config,
+    ClusterSetup, Config, Source,
     validate::Validator,
     values::{boolean, founding_nodes, peers},
 };
@@ -33,10 +33,8 @@ impl Validator {
         node_id: Option<u64>,
         data_dir: Option<&Path>,
     ) -> Option<ClusterSetup> {
-        let may_form = |dir: &Path| dir.join(store::FORMING_PERMIT).exists() && is_blank(dir);
-        let only_joins = joins && !data_dir.is_some_and(may_form);
         if !self.raw_values.contains_key("peers") {
-            if only_joins && !data_dir.is_none_or(is_blank) {
+            if joins && !data_dir.is_none_or(is_blank) {
                 return Some(ClusterSetup::Join(BTreeMap::new()));
             }
             let id = node_id.unwrap_or(1);
@@ -50,7 +48,7 @@ impl Validator {
             );
             return None;
         }
-        if only_joins {
+        if joins {
             return self.optional("peers", peers).map(ClusterSetup::Join);
         }
         let list = self.optional("peers", founding_nodes)?;
@@ -224,9 +222,11 @@ fn own_entry(peers: &BTreeMap<u64, String>, own_addresses: &[String]) -> Option<
 }
 
 impl Config {
-    /// Whether this node may form a cluster only because of the file in its data directory.
-    pub(crate) fn has_forming_permit(&self) -> bool {
-        self.joins && matches!(self.cluster_setup, ClusterSetup::Form(_))
+    /// Whether this node needs the setting `issuer` before it forms a cluster. All clusters with the default name would
+    /// share it, so guards could not tell their tokens apart. The default serves tests, and clusters that have it already.
+    pub(crate) fn lacks_issuer(&self) -> bool {
+        let issuer = self.raw_values.get("issuer");
+        self.joins && issuer.is_none_or(|raw| raw.source == Source::Default)
     }
 
     /// Returns the settings for replacing a member, if this node found its address in `peers` and has no fixed id.

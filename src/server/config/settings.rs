@@ -107,7 +107,8 @@ pub const SETTINGS: &[Setting] = &[
         IDENTITY,
         "The name of the cluster as an issuer of tokens, 1 to 80 characters. It must be the same \
          on all nodes and can never change. Guards compare only tokens with the same issuer, so \
-         give each cluster its own name.",
+         give each cluster its own name. `fencepost cluster form` refuses nodes without this \
+         setting: the default is for tests, and for clusters that already have that name.",
     ),
     value(
         "listen",
@@ -229,8 +230,7 @@ pub const SETTINGS: &[Setting] = &[
                `fencepost cluster form` or `add-node`, or replaces a member. It accepts only calls of \
                the nodes in --peers. This is on by default. Turn it off only for tests, with \
                FENCEPOST_JOIN=false: nodes that all start without their data then form a new cluster, \
-               and grant locks that are still in use. `fencepost cluster install` lifts it once, with \
-               the file MAY-FORM in the data directory.",
+               and grant locks that are still in use.",
     },
     Setting {
         name: "auto-replace",

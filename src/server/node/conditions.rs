@@ -184,7 +184,7 @@ fn state_warnings(replica: &Replica, now: Instant) -> Vec<String> {
 
 fn limit_warnings(machine: &Machine) -> Vec<String> {
     let locks = "at 100 %, the cluster refuses new ones; find their holders with `fencepost callers` or `fencepost list`";
-    let marks = "at 100 %, it refuses new resources; see \"A full guard register\" in docs/repairing-a-cluster.md";
+    let marks = "at 100 %, it refuses new resources; see \"A full guard register\" in docs/reference/cluster.md";
     let bounds = machine.bounds();
     let limits = [
         (

@@ -590,6 +590,7 @@ fn raft_config(
         secret: random_id(),
         bootstrap,
         forming,
+        lacks_issuer: config.lacks_issuer(),
         replace,
         data_dir: forming::real_data_dir(config),
         rebuild_step: forming::rebuild_step(config),

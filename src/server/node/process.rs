@@ -2,7 +2,7 @@
 
 use std::{future::Future, pin::pin};
 
-use super::{Addresses, Hosting, Listeners, Node, NodeError, descriptors, forming};
+use super::{Addresses, Hosting, Listeners, Node, NodeError, descriptors};
 use crate::{
     config::{ClusterSetup, Config},
     raft::Restart,
@@ -27,8 +27,7 @@ pub async fn run(
     let hosting = Hosting::Process {
         replace: config.replace_settings(),
     };
-    let mut config = config.clone();
-    let mut node = Node::start(&config, listeners, hosting.clone()).await?;
+    let mut node = Node::start(config, listeners, hosting.clone()).await?;
     let addresses = node.addresses();
     started(&addresses);
     let mut shutdown = pin!(shutdown);
@@ -47,13 +46,12 @@ pub async fn run(
         };
         node.close().await;
         let restart = ended?;
-        forming::recheck_permit(&mut config);
         tracing::info!(
             node_id = restart.node_id,
             joins = restart.join.is_some(),
             "starting again with what the other nodes have answered"
         );
-        let config = restart_config(&config, &addresses, restart);
+        let config = restart_config(config, &addresses, restart);
         let listeners = Listeners::bind(&config).await?;
         node = Node::start(&config, listeners, hosting.clone()).await?;
     }

@@ -68,8 +68,7 @@ pub use error::{
     AddNodeHelp, Damage, IdSource, NewestDirectoryHelp, OpenError, ReplaceNodeHelp, StoreError,
     StoreErrorKind,
 };
-pub use forming::{AUTOMATIC_PERMIT, FORMING_PERMIT};
-pub(crate) use forming::{SEEN_CLUSTER, is_permit_automatic, mark_cluster_seen};
+pub(crate) use forming::{SEEN_CLUSTER, mark_cluster_seen};
 pub use identity::{
     BindingError, ClusterBinding, ClusterId, ClusterKey, Founder, Identity, IdentityState,
     InstanceId,

@@ -22,7 +22,7 @@ use super::scan::{self, DatabaseContents};
 use super::shared::Database;
 use super::trees::{self, MetaRecord, Owner, Trees};
 use super::watermark::{self, DurableState, Watermark, WatermarkError};
-use super::{FORMING_PERMIT, engine_snapshots, files, panics};
+use super::{engine_snapshots, files, panics};
 
 /// Options for opening a data directory.
 #[derive(Clone)]
@@ -440,12 +440,7 @@ fn first_flush(flush: impl FnOnce() -> sled::Result<()>) -> Result<(), OpenError
 }
 
 pub(super) fn write_identity(dir: &Path, identity: &Identity) -> io::Result<()> {
-    files::replace(dir, identity::NAME, identity.encode().as_bytes())?;
-    // The new identity has ended the permission. So a file that cannot be removed need not stop the node.
-    if identity.binding().is_some() && std::fs::remove_file(dir.join(FORMING_PERMIT)).is_ok() {
-        files::sync_dir(dir)?;
-    }
-    Ok(())
+    files::replace(dir, identity::NAME, identity.encode().as_bytes())
 }
 
 #[cfg(test)]

@@ -5,11 +5,9 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
     path::{Path, PathBuf},
 };
 
-use fencepost_server::store::{AUTOMATIC_PERMIT, FORMING_PERMIT};
 use fencepost_testing::{
     binary,
     markdown::blocks_in,
@@ -64,15 +62,11 @@ impl InstalledCluster {
         cluster.output(&prepare).await;
         for node in 1..=3 {
             cluster.install(node).await;
-            let data = cluster.machine(node).join("data");
-            fs::create_dir(&data).unwrap();
-            // As `cluster install` does for the first bundles.
-            fs::write(data.join(FORMING_PERMIT), AUTOMATIC_PERMIT).unwrap();
             cluster.start_node(node);
         }
+        let form = block(GUIDE, "form-cluster.sh").replace("prod", name);
+        cluster.output(&form).await;
         cluster.wait_until_ready().await;
-        let pin = block(GUIDE, "status.sh").replace("prod", name);
-        cluster.output(&pin).await;
         cluster
     }
 

@@ -1,4 +1,4 @@
-//! Follows "A full guard register" in docs/repairing-a-cluster.md.
+//! Follows "A full guard register" in docs/reference/cluster.md.
 
 use std::{
     fs, iter,
@@ -18,7 +18,7 @@ use fencepost_testing::{
     waiting::{TIMEOUT, eventually},
 };
 
-const PAGE: &str = include_str!("../../../docs/repairing-a-cluster.md");
+const PAGE: &str = include_str!("../../../docs/reference/cluster.md");
 const NODE: u64 = 1;
 const STALE: &str = "is stale";
 

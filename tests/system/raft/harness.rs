@@ -179,6 +179,7 @@ impl NodeSetup {
             secret: unique_bits().to_be_bytes(),
             bootstrap: self.bootstrap.clone(),
             forming: Forming::Immediate,
+            lacks_issuer: false,
             replace: None,
             data_dir: None,
             rebuild_step: REBUILD_BY_HAND,

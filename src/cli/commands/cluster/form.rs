@@ -2,12 +2,15 @@
 
 use std::time::{Duration, SystemTime};
 
-use fencepost::{Cause, Error, ErrorKind, NodeStatus};
+use fencepost::{Cause, Error, ErrorKind};
+use fencepost_core::grant::ClusterId;
 use futures_util::future::join_all;
 use serde::Serialize;
 
+#[cfg(feature = "node")]
+use super::setup::Directory;
 use crate::output::console;
-use crate::output::exit::{self, Failure, REFUSED, UNAVAILABLE};
+use crate::output::exit::{self, Failure, REFUSED, UNAVAILABLE, UNEXPECTED};
 use crate::session::caller::{Caller, NextStep};
 use crate::session::quorum::quorum_warning;
 use crate::text::duration;
@@ -17,16 +20,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Nodes with empty data directories form no cluster by themselves, because their volumes may only be missing. Start all nodes \
-of a new cluster, and run this command once, as an operator. --endpoints must include the node with the lowest id. The \
-command returns when the cluster has a leader. Nodes from `cluster install` do not need it.
+of a new cluster, and run this command as an operator. It returns when the cluster has a leader. If the endpoints have a \
+working cluster already, it forms none and succeeds, so you can repeat it.
 
-It refuses with exit code 3 if a node has seen a cluster, or if the nodes differ in `peers` or `issuer`. If the endpoints \
-have a working cluster already, it changes nothing, and succeeds.
+With --dir, it also records the cluster's id in that directory, and pins it in app.env. A directory that has an id forms no \
+other cluster. Without --dir, --endpoints must include the node with the lowest id.
+
+It refuses with exit code 3 if a node has seen a cluster, if the nodes lack the setting `issuer` or differ in `peers` or \
+`issuer`, or if they have another cluster than the directory.
 
 Never run it whenever a node or a machine starts. If all volumes are missing, the nodes look new, and their new cluster \
 would grant locks that are still in use.
 
 Examples:
+  fencepost cluster form --dir prod    # after `cluster install` on each machine
   fencepost cluster form --endpoints node-1.example.org:7100
   fencepost cluster form --wait 10m    # while the nodes are still starting")]
 pub(super) struct Args {
@@ -41,7 +48,7 @@ pub(super) struct Args {
     pub(super) knows_cluster: bool,
 }
 
-/// What this command has done, if the cluster works.
+/// What this command has done to the cluster, if the cluster works.
 #[derive(Clone, Copy, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Outcome {
@@ -56,7 +63,7 @@ impl Outcome {
     fn describe(self, cluster_id: &str) -> String {
         match self {
             Self::Exists => {
-                format!("Cluster {cluster_id} has formed already. Nothing has changed.")
+                format!("Cluster {cluster_id} has formed already.")
             }
             Self::Unknown => format!(
                 "Cluster {cluster_id} works. This command may have formed it, but a node's response was lost."
@@ -85,6 +92,44 @@ struct FormedJson {
 }
 
 pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
+    let (outcome, cluster) = form(&args, &caller).await?;
+    report(&caller, outcome, cluster, "")
+}
+
+/// Also records the cluster in `directory`. A repeat finds the running cluster, and completes an interrupted run.
+#[cfg(feature = "node")]
+pub(super) async fn run_from(
+    directory: &Directory,
+    mut args: Args,
+    caller: Caller,
+) -> exit::CommandResult {
+    args.knows_cluster |= directory.has_seen_cluster();
+    directory.check_can_record()?;
+    let formed = form(&args, &caller).await;
+    // A cluster that has no leader yet counts too.
+    let reached = caller.client.cluster_id();
+    let (outcome, cluster) = match formed {
+        Ok(formed) => formed,
+        Err(failure) => {
+            console::warn(reached.and_then(|cluster| directory.check_cluster(cluster)))?;
+            return Err(failure);
+        }
+    };
+    let unfinished = |failure: Failure| {
+        failure.hint(format_args!(
+            "Cluster {cluster} works. Repeat the command to record and pin its id."
+        ))
+    };
+    directory.record_cluster(cluster).map_err(unfinished)?;
+    if let Some(mismatch) = directory.check_cluster(cluster) {
+        return Err(caller.report_failure("refused", Failure::new(REFUSED, mismatch)));
+    }
+    let pin = directory.update_pin().map_err(unfinished)?;
+    report(&caller, outcome, cluster, &pin)
+}
+
+/// Returns once the endpoints have a cluster with a leader.
+async fn form(args: &Args, caller: &Caller) -> Result<(Outcome, ClusterId), Failure> {
     let deadline = caller.client.now().plus(args.wait);
     let (wait, mut progress) = (duration::human(args.wait), console::ProgressLine::default());
     let mut outcome = Outcome::Exists;
@@ -93,7 +138,15 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         // No node is asked to form a cluster while any endpoint has one.
         let obstacle = match caller.client.status().await {
             Ok(status) => match quorum_warning(&status) {
-                None => return report(&caller, &status, outcome),
+                None => {
+                    let cluster = status.cluster_id.parse().map_err(|error| {
+                        Failure::new(
+                            UNEXPECTED,
+                            format_args!("the node's cluster id is invalid: {error}"),
+                        )
+                    })?;
+                    return Ok((outcome, cluster));
+                }
                 Some(warning) => {
                     has_cluster = true;
                     format!(
@@ -107,8 +160,8 @@ pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
             }
             Err(error) if outcome == Outcome::Formed => error.to_string(),
             Err(error) => {
-                check_may_form(&args, &error).map_err(|it| caller.report_failure("refused", it))?;
-                let results = ask_all(&caller).await;
+                check_may_form(args, &error).map_err(|it| caller.report_failure("refused", it))?;
+                let results = ask_all(caller).await;
                 outcome = outcome.after(&results);
                 match most_telling(results) {
                     Ok(()) => continue,
@@ -181,9 +234,15 @@ fn is_final(error: &Error) -> bool {
         || !(error.may_retry() || error.can_have_had_effect())
 }
 
-fn report(caller: &Caller, status: &NodeStatus, outcome: Outcome) -> exit::CommandResult {
-    let cluster_id = status.cluster_id.to_string();
-    let human = outcome.describe(&cluster_id);
+/// `note` is a further line for people, or empty.
+fn report(
+    caller: &Caller,
+    outcome: Outcome,
+    cluster: ClusterId,
+    note: &str,
+) -> exit::CommandResult {
+    let cluster_id = cluster.to_string();
+    let human = format!("{}\n{note}", outcome.describe(&cluster_id));
     let json = FormedJson {
         outcome,
         cluster_id,

@@ -103,7 +103,7 @@ pub(crate) fn run(args: Args, options: &connection::Options) -> exit::CommandRes
             if let Some(dir) = args.dir {
                 let directory = setup::Directory::open(&dir)?;
                 let options = directory.connect(options);
-                command.note_cluster(options.cluster_id.is_some() || directory.has_seen_cluster());
+                command.note_cluster(options.cluster_id.is_some());
                 return caller::run(&options, |caller| call_from(&directory, command, caller));
             }
             command.note_cluster(options.cluster_id.is_some());
@@ -119,8 +119,9 @@ async fn call_from(
     command: ClusterCommand,
     caller: Caller,
 ) -> exit::CommandResult {
-    let (is_status, is_strict) = match &command {
-        ClusterCommand::Status(args) => (true, args.strict),
+    let (is_status, is_strict) = match command {
+        ClusterCommand::Form(args) => return form::run_from(directory, args, caller).await,
+        ClusterCommand::Status(ref args) => (true, args.strict),
         _ => (false, false),
     };
     let client = caller.client.clone();
@@ -133,7 +134,6 @@ async fn call_from(
     if is_status {
         mismatches.extend(directory.check_app_pin());
         advice.extend(directory.warn_of_unread_pin());
-        advice.extend(directory.warn_of_forming(cluster));
     }
     let verdict = match is_strict && !mismatches.is_empty() {
         true => Err(exit::Failure::silent(exit::REFUSED)),

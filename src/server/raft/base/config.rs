@@ -45,6 +45,8 @@ pub struct RaftConfig {
     pub bootstrap: Bootstrap,
     /// How careful a blank node is before it forms a cluster.
     pub forming: Forming,
+    /// No operator has chosen `issuer`, so this node creates no cluster on request. It still joins one with that name.
+    pub lacks_issuer: bool,
     /// Set if this node may replace the member at its address. The caller must then follow `RaftNode::restart_needed`.
     pub replace: Option<ReplaceSettings>,
     /// Where the node records that it has seen a cluster. `None` if it has no real directory.
@@ -89,7 +91,7 @@ pub enum Bootstrap {
     Join(BTreeMap<u64, String>),
 }
 
-/// The `rebuild_step` of a node whose settings an operator has written.
+/// The `rebuild_step` of a node that does not run in one of our containers.
 pub const REBUILD_BY_HAND: &str = "stop all nodes, move all their data directories away, start them again, \
     and run `fencepost cluster form`";
 
@@ -103,17 +105,6 @@ pub enum Forming {
     Guarded,
     /// For a node whose data directory records that it has seen a cluster. It only joins.
     Forbidden,
-    /// Like `Guarded`, for a node with the setting `join` and the file that permits forming all the same.
-    Permitted {
-        /// No operator has asked for a new cluster. So a node that only joins is a sign of an earlier one, too.
-        is_automatic: bool,
-    },
-}
-
-impl Forming {
-    pub(in crate::raft) fn has_permit(self) -> bool {
-        matches!(self, Self::Permitted { .. })
-    }
 }
 
 /// The settings of a node that may replace the member at its address: one without a fixed id.

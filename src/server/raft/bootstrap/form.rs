@@ -1,4 +1,4 @@
-//! Forms a new cluster unasked: with a permit, or with `join` turned off. `form_on_request` shares the last steps.
+//! Forms a new cluster unasked, if `join` is turned off. `form_on_request` shares the last steps.
 //!
 //! The initial members send each other Hello calls until all have answered. The one with the lowest id then creates the
 //! cluster: it first stores the cluster id and the initial members, then initializes Raft with them. The other blank nodes
@@ -41,7 +41,6 @@ impl Bootstrapper {
             self.remember_cluster(&replies).await?;
             match local.replace() {
                 Some(settings) => drop(self.follow_cluster(settings, &replies).await),
-                None if local.forming().has_permit() => {}
                 None => check_not_wiped(local, &replies)?,
             }
             if local.has_seen_cluster() {
@@ -91,9 +90,6 @@ impl Bootstrapper {
         let cluster = self.local.config().new_cluster_id;
         match self.local.forming() {
             Forming::Immediate => tracing::info!(%cluster, nodes = %list, "creating the cluster"),
-            Forming::Permitted { .. } => {
-                tracing::warn!(%cluster, nodes = %list, "creating a new cluster, as the installation has permitted once");
-            }
             Forming::Guarded | Forming::Forbidden => tracing::warn!(
                 %cluster,
                 nodes = %list,

@@ -45,13 +45,18 @@ impl Bootstrapper {
         let remembered = self.remember_cluster(&replies).await;
         remembered.map_err(ChangeError::Refused)?;
         check_is_new(local)?;
-        if let Some(what) = check_peers(local, &list, &replies)? {
+        let missing = check_peers(local, &list, &replies)?;
+        let founder = list.founder();
+        // The other nodes need no check, because they must have the founder's issuer.
+        if founder == local.node_id() {
+            check_has_issuer(local)?;
+        }
+        if let Some(what) = missing {
             return waits_for(what);
         }
         if !has_listened {
             return waits_for(LISTENING.to_owned());
         }
-        let founder = list.founder();
         if let Some(Ok(peer)) = replies.get(&founder) {
             return waits_for(format!(
                 "this call to reach node {founder}, which creates the cluster: add its client address, {}, to the endpoints",
@@ -81,6 +86,19 @@ fn check_is_new(local: &LocalNode) -> Result<(), ChangeError> {
         }
         None => Ok(()),
     }
+}
+
+fn check_has_issuer(local: &LocalNode) -> Result<(), ChangeError> {
+    let (id, config) = (local.node_id(), local.config());
+    if !config.lacks_issuer {
+        return Ok(());
+    }
+    Err(ChangeError::Refused(format!(
+        "node {id} lacks the setting `issuer`, so guards could not tell this cluster's tokens from those of another. Restart \
+         all nodes with a name that no other cluster has, as in --issuer prod. If they replace a lost cluster that had no \
+         such setting, use --issuer {}, which its guards expect",
+        config.issuer
+    )))
 }
 
 fn initial_members(local: &LocalNode) -> Result<InitialMembers, ChangeError> {
@@ -115,7 +133,7 @@ fn check_peers(
             }
             (Some(cluster), _) => format!("at {address} belongs to cluster {cluster}"),
             (None, _) if peer.initial_members.is_empty() => {
-                format!("at {address} has seen a cluster, or is older than 0.2.0")
+                format!("at {address} has seen a cluster")
             }
             (None, _) => {
                 let mistake = describe_wrong_node(local, id, address, peer).or_else(|| {

@@ -7,7 +7,8 @@ use super::{
 };
 use crate::raft::identity::LocalNode;
 
-const FIRST_STEP: &str = "Only for a first installation, run `fencepost cluster form`";
+const FIRST_STEP: &str = "Only for a first installation, run `fencepost cluster form` once all nodes run, with --dir if \
+    `cluster init` has prepared them";
 
 /// What a node waits for if all nodes in `peers` are blank. The volumes come first, because a new cluster would grant locks
 /// that are still in use.
@@ -49,7 +50,7 @@ fn describe_wait(local: &LocalNode, replies: &PeerReplies) -> String {
     };
     let is_listed = local.listed_nodes().contains_key(&local.node_id());
     match is_listed && all_blank(replies) && !local.has_seen_cluster() {
-        true => format!("{what}. {FIRST_STEP} once all nodes run"),
+        true => format!("{what}. {FIRST_STEP}"),
         false => what,
     }
 }

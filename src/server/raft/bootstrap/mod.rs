@@ -6,8 +6,7 @@
 //! 1. A node that belongs to a cluster checks that it is still a member and lacks no entries (`rejoin`). It neither
 //!    votes nor campaigns until each member has answered, refused the connection, or been silent until the timeout.
 //! 2. A blank node waits until a cluster calls it (`join`). That is a running one that adds it, or a new one that an operator
-//!    has asked for (`form_on_request`). Only with a permit in its data directory, or with `join` turned off, does it form a
-//!    cluster unasked (`form`).
+//!    has asked for (`form_on_request`). Only with `join` turned off does it form a cluster unasked (`form`).
 //! 3. A blank node without a fixed id may learn that its cluster exists. It then starts again under a new id, and offers to
 //!    replace the member at its address (`blank_node`).
 //!

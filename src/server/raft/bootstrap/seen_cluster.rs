@@ -4,8 +4,7 @@
 //!
 //! It also tells the blank nodes that it lists, and they remember it in turn. So the record lasts as long as one running
 //! node has it, and an operator ends it by emptying all nodes while they are stopped. The setting `join` alone is no such
-//! record, because a first installation may have it by mistake. A permit that an operator has asked for yields only to a
-//! member, so that such permits can be given to one node after the other.
+//! record, because a first installation may have it by mistake.
 
 use super::{
     Bootstrapper,
@@ -51,9 +50,6 @@ impl Bootstrapper {
 }
 
 fn shows_cluster(local: &LocalNode, peer: &PeerIntroduction) -> bool {
-    if let Forming::Permitted { is_automatic } = local.forming() {
-        return peer.cluster.is_some() || (is_automatic && peer.founders.is_empty());
-    }
     // Only a member at this node's address counts. A mistyped address or an outdated DNS record may lead to any cluster,
     // and must not block a first installation once it is corrected. A blank peer has no list.
     match &peer.member_list {

@@ -190,6 +190,7 @@ mod tests {
             secret: [1; 16],
             bootstrap: Bootstrap::Join(BTreeMap::new()),
             forming: Forming::Immediate,
+            lacks_issuer: false,
             replace: None,
             data_dir: None,
             rebuild_step: REBUILD_BY_HAND,

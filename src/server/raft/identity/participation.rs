@@ -82,12 +82,6 @@ impl Participation {
         self.first_caller.get().copied()
     }
 
-    /// Whether a call of any cluster keeps this node from forming one. It has no other node to ask, or its list may be
-    /// outdated.
-    pub(in crate::raft) fn yields_to_any_caller(&self) -> bool {
-        self.local.is_sole_founder() || self.local.forming().has_permit()
-    }
-
     /// Records the call of a node that belongs to a cluster, and has this peer `address`. `receiver_id` is the node that it
     /// wants, if it says so.
     pub(in crate::raft) fn record_caller(
@@ -103,7 +97,8 @@ impl Participation {
                 let is_listed = self.local.listed_nodes().values().any(|it| it == address);
                 // Members that were added later are not listed.
                 let wants_this_node = receiver_id == Some(self.local.node_id());
-                if (joins && (is_listed || wants_this_node)) || self.yields_to_any_caller() {
+                // A sole founder has no other node to ask, so it yields to any caller.
+                if (joins && (is_listed || wants_this_node)) || self.local.is_sole_founder() {
                     self.first_caller.get_or_init(|| caller);
                 }
             }

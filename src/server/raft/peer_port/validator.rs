@@ -168,8 +168,8 @@ impl PeerValidator {
             instance: local.instance(),
             expected_instance: envelope.receiver_instance,
         };
-        // A node that yields to the caller reports more than this.
-        if local.cluster().is_none() && !self.participation.yields_to_any_caller() {
+        // A sole founder yields to the caller, and reports more than this.
+        if local.cluster().is_none() && !local.is_sole_founder() {
             // This may be the member whose data directory was lost, or a new node at the address of another
             // cluster's dead one. The sender cannot tell which, so this node keeps waiting.
             tracing::error!(cluster = %envelope.cluster, %refusal, "a cluster takes this node for one of its members");

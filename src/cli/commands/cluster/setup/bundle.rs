@@ -31,14 +31,11 @@ pub(super) const FILE_SETTINGS: [(&str, &str); 4] = [
     ("access-file", ACCESS),
 ];
 
-/// How many nodes a new cluster can have.
-pub(super) const FOUNDER_COUNTS: [usize; 3] = [1, 3, 5];
-
 /// More than a node accepts for all five files together.
 pub(super) const BYTES_MAX: u64 = 64 << 20;
 
-/// The group name in the archive's headers if the cluster has formed. It is a stored format.
-const FORMED: &str = "fencepost-formed";
+/// The group name in the archive's headers. Without it, a machine that still has 0.2.0 would form a cluster unasked.
+const NEVER_FORMS: &str = "fencepost-formed";
 
 pub(super) fn installed_path(file: &str) -> PathBuf {
     Path::new(CONFIG_DIR).join(file)
@@ -50,8 +47,6 @@ pub(super) struct Bundle {
     pub(super) files: BTreeMap<&'static str, String>,
     /// When the bundle was made, in seconds since 1970.
     pub(super) created: u64,
-    /// Whether its directory had seen the cluster. Such a bundle forms one only with `--new-cluster`.
-    pub(super) has_formed: bool,
 }
 
 impl Bundle {
@@ -80,21 +75,16 @@ impl Bundle {
 
     /// Accepts only the known names, and unpacks nothing to the disk.
     fn from_tar(bytes: &[u8]) -> Option<Self> {
-        let (mut files, mut created, mut has_formed) = (BTreeMap::new(), 0, false);
+        let (mut files, mut created) = (BTreeMap::new(), 0);
         for entry in tar::Archive::new(bytes).entries().ok()? {
             let entry = entry.ok()?;
             let is_named = |name: &&str| *entry.path_bytes() == *name.as_bytes();
             let (name, size) = (FILES.into_iter().find(is_named)?, entry.size());
             created = entry.header().mtime().ok()?;
-            has_formed |= entry.header().groupname_bytes() == Some(FORMED.as_bytes());
             let text = io::read_to_string(entry).ok();
             files.insert(name, text.filter(|text| text.len() as u64 == size)?);
         }
-        (files.len() == FILES.len()).then_some(Self {
-            files,
-            created,
-            has_formed,
-        })
+        (files.len() == FILES.len()).then_some(Self { files, created })
     }
 
     pub(super) fn to_tar(&self) -> io::Result<Vec<u8>> {
@@ -106,9 +96,7 @@ impl Bundle {
             header.set_uid(0);
             header.set_gid(0);
             header.set_mtime(self.created);
-            if self.has_formed {
-                header.set_groupname(FORMED)?;
-            }
+            header.set_groupname(NEVER_FORMS)?;
             archive.append_data(&mut header, name, text.as_bytes())?;
         }
         archive.into_inner()

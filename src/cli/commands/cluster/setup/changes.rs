@@ -48,13 +48,6 @@ pub(super) fn warnings(old: &Bundle, new: &Bundle) -> Vec<String> {
             "the bundle removes {removed}. If that is a mistake, {WAY_BACK}"
         ));
     }
-    let count = |bundle: &Bundle| Some(bundle.table(SETTINGS).get("peers")?.as_table()?.len());
-    if count(new) == Some(1) && count(old) > Some(1) {
-        warnings.push(format!(
-            "the bundle lists only this node, so a new machine with it could form a second cluster. If the cluster has \
-             further members, {WAY_BACK}"
-        ));
-    }
     // The other nodes probably have the files that this one had.
     if trusts(old, old) && !(trusts(old, new) && trusts(new, old)) {
         warnings.push(
@@ -134,11 +127,7 @@ mod tests {
             .into_iter()
             .chain(files.iter().copied());
         let files = all.map(|(file, text)| (file, text.to_owned())).collect();
-        Bundle {
-            files,
-            created: 0,
-            has_formed: false,
-        }
+        Bundle { files, created: 0 }
     }
 
     #[test]
@@ -187,14 +176,6 @@ mod tests {
                 "{new}: {found}"
             );
         }
-    }
-
-    #[test]
-    fn only_a_list_that_shrinks_to_one_node_is_a_warning() {
-        let [one, three] = ["peers.1 = 'a'", "peers = {1 = 'a', 2 = 'b', 3 = 'c'}"]
-            .map(|text| bundle(&[(SETTINGS, text)]));
-        assert!(warnings(&three, &one)[0].contains("a second cluster"));
-        assert!(warnings(&one, &three).is_empty() && warnings(&one, &one).is_empty());
     }
 
     #[test]

@@ -178,7 +178,7 @@ impl Directory {
         let file = |variable, name| set(variable, &directory.join(name).display().to_string());
         let clear = |variable| format!("export FENCEPOST_{variable}=''\n");
         let cluster = format!(
-            "# `fencepost cluster bundle` replaces this file, so edit only a copy. Run it after you have moved or copied the directory.\n\
+            "# `fencepost cluster form` and `bundle` replace this file, so edit only a copy. Run `bundle` after you have moved or copied the directory.\n\
              # Each value appears twice, for systemd and for shells. In a copy, change both lines.\n\
              # systemd logs a harmless error for each line with `export`. Delete those in a copy that only systemd reads.\n{}{}",
             set("ENDPOINTS", &self.endpoints().join(",")),

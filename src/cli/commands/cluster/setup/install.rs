@@ -8,7 +8,6 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fencepost_server::store::AUTOMATIC_PERMIT;
 use rustix::fs::Mode;
 
 use super::bundle::{ACCESS, Bundle, CA, FILES, KEY, SETTINGS, installed_path};
@@ -28,7 +27,8 @@ Run it as root. It writes /etc/fencepost/node.toml and /etc/fencepost/node/, and
 node continues, and loads new certificates and rights within 20 s. The command prints what changes, and warns if the \
 bundle removes a caller, or one of its credentials or rights.
 
-Without --wait, it also succeeds if the node still waits for other nodes or for an operator.
+It never forms a cluster: run `fencepost cluster form --dir` on your own machine once all nodes of a new one are installed. \
+Without --wait, the command also succeeds if the node still waits for that, for other nodes or for a replacement.
 
 A file that you have edited on this machine stays. If the bundle changes it too, the command refuses the bundle with \
 exit code 3. It also refuses one that is older than the installed one, or belongs to another node or CA.
@@ -39,13 +39,10 @@ Examples:
 pub(crate) struct Args {
     /// The bundle of this machine
     bundle: PathBuf,
-    /// Permit this empty node to form a cluster although there was one, as after the loss of a majority of the disks
-    #[arg(long)]
-    new_cluster: bool,
     /// Replace all installed files, even if the bundle does not seem to fit. The data directory stays
     #[arg(long)]
     force: bool,
-    /// Exit with code 4 unless the node is ready and votes within this time. A new cluster needs all its nodes for that
+    /// Exit with code 4 unless the node is ready and votes within this time. In a new cluster, run `cluster form` first
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     wait: Option<Duration>,
     /// Only check the bundle, and print what it would change
@@ -63,19 +60,13 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
         false => merge(&bundle)?,
     };
     let (config, warnings) = wanted.check(SETTINGS)?;
-    let is_first = present.is_none();
-    if is_first || args.new_cluster {
+    if present.is_none() {
         machine::check_mounted(&config)?;
-    }
-    if is_first {
         machine::check_no_other_node(&config)?;
         if !args.force {
             machine::check_name(&config)?;
         }
         machine::check_ports(&config)?;
-    }
-    if args.new_cluster {
-        machine::check_new_cluster(&config)?;
     }
     console::warn(warnings.into_iter().chain(machine::find_unused_disk()))?;
     console::warn(machine::find_missing_ipv4(&config))?;
@@ -91,27 +82,13 @@ pub(super) fn run(args: &Args) -> exit::CommandResult {
 
     // The node's user must be able to enter new directories. Each file gets its mode below.
     rustix::process::umask(Mode::WGRP | Mode::WOTH);
-    let lists_founders = machine::are_founders(config.cluster_setup.peers().keys().copied());
-    if args.new_cluster {
-        machine::permit_forming(&config, &user, "")?;
-    } else if bundle.has_formed {
-        machine::revoke_automatic_permit(&config)?;
-    } else if is_first && lists_founders && !machine::has_run(&config) {
-        machine::permit_forming(&config, &user, AUTOMATIC_PERMIT)?;
-    }
     if present.as_ref().map(member_settings) != Some(member_settings(&wanted)) {
         start::note_new_settings(&config)?;
     }
     write_files(&wanted, &user)?;
     files::write(&installed_path(LAST_BUNDLE), bundle.to_tar()?, 0o600, true)?;
     console::warn(unit::warnings_of_file(&installed_path(SETTINGS)))?;
-    let started = start::start(&config, args.wait);
-    if args.new_cluster && machine::has_lost_permit(&config) {
-        let warning = "--new-cluster had no effect, because a node of the old cluster still runs: see \"Lost disks\" in \
-            docs/repairing-a-cluster.md";
-        console::warn([warning.to_owned()])?;
-    }
-    started
+    start::start(&config, args.wait)
 }
 
 /// A member does not use `peers`.
@@ -129,11 +106,7 @@ fn read_all_installed() -> Result<Option<Bundle>, Failure> {
         .map(read)
         .collect::<Result<_, Failure>>()?;
     let has_settings = installed_path(SETTINGS).exists();
-    Ok(has_settings.then_some(Bundle {
-        files,
-        created: 0,
-        has_formed: false,
-    }))
+    Ok(has_settings.then_some(Bundle { files, created: 0 }))
 }
 
 fn read_installed(file: &str) -> Result<Option<String>, Failure> {

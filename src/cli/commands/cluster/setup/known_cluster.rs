@@ -1,7 +1,7 @@
 //! A directory remembers the first cluster that a command with `--dir` has reached.
 //!
-//! Its later bundles form no other cluster without `--new-cluster`, and commands warn if the names lead to another one. Only
-//! `cluster bundle` rewrites the bundles, because a provisioning tool may replace machines whose bundles have changed.
+//! `cluster form` then forms no other from it, and commands warn if the names lead to another one. The bundles do not depend
+//! on this record, because a provisioning tool may replace machines whose bundles have changed.
 //!
 //! If the directory has the file [`PIN`], `app.env` also names this cluster. Directories before 0.1.8 lack it, because their
 //! applications may rely on following a cluster that is formed anew.
@@ -10,11 +10,9 @@ use std::path::Path;
 
 use fencepost_core::grant::ClusterId;
 
-use super::bundle::Bundle;
 use super::directory::{Directory, read_text};
-use super::machine::are_founders;
 use crate::certificates::files;
-use crate::output::exit::{self, Failure, USAGE};
+use crate::output::exit::{self, Failure, UNEXPECTED, USAGE};
 use crate::text::shell::quote;
 
 const CLUSTER_ID: &str = "cluster-id";
@@ -22,7 +20,7 @@ const PIN: &str = "pin-cluster-id";
 
 /// Makes a new directory pin its applications to its cluster.
 pub(super) fn enable_pin(directory: &Path) -> exit::CommandResult {
-    let text = "While this file exists, `fencepost cluster bundle` writes the cluster's id into app.env.\n";
+    let text = "While this file exists, `fencepost cluster form` and `bundle` write the cluster's id into app.env.\n";
     files::write(&directory.join(PIN), text, 0o600, false)
 }
 
@@ -56,14 +54,37 @@ impl Directory {
         })
     }
 
+    /// Refuses a directory that would forget the cluster that it forms, and so could form a second one.
+    pub(crate) fn check_can_record(&self) -> exit::CommandResult {
+        if self.has_seen_cluster() {
+            return Ok(());
+        }
+        tempfile::tempfile_in(&self.path).map(drop).map_err(|error| {
+            let path = self.path.display();
+            let message = format!("cannot record the cluster's id in {path}: {error}");
+            Failure::new(UNEXPECTED, message)
+                .hint("Nothing has changed. Use the original directory, as a user who may write to it.")
+        })
+    }
+
+    /// Records `cluster` durably if it is the first.
+    pub(crate) fn record_cluster(&self, cluster: ClusterId) -> exit::CommandResult {
+        if self.has_seen_cluster() {
+            return Ok(());
+        }
+        let path = self.path.join(CLUSTER_ID);
+        match files::write(&path, format!("{cluster}\n"), 0o644, false) {
+            // Another command was faster.
+            Err(_) if self.has_seen_cluster() => Ok(()),
+            written => written,
+        }
+    }
+
     /// Records `cluster` if it is the first. Returns a warning if the directory belongs to another one.
     pub(crate) fn check_cluster(&self, cluster: ClusterId) -> Option<String> {
+        // A read-only copy serves all commands but `cluster form`, which refuses it.
+        self.record_cluster(cluster).ok()?;
         let path = self.path.join(CLUSTER_ID);
-        if !self.has_seen_cluster() {
-            // The directory may be read-only. `warn_of_forming` then says so.
-            drop(files::write(&path, format!("{cluster}\n"), 0o644, false));
-            return None;
-        }
         let file = quote(&path.display().to_string());
         let accept = format!("echo {cluster} > {file}");
         match self.known_cluster() {
@@ -78,17 +99,48 @@ impl Directory {
         }
     }
 
-    /// Returns a warning if `app.env` pins another cluster than that of the directory.
-    pub(crate) fn check_app_pin(&self) -> Option<String> {
-        let (known, path) = (self.known_cluster()?, self.path.join("app.env"));
-        let text = read_text(&path).ok()?;
-        // The file has one line for systemd, and one for shells.
-        let other = text.lines().find_map(|line| {
+    /// Writes the recorded id into `app.env` unless it is there. Returns [`Self::describe_pin`].
+    pub(crate) fn update_pin(&self) -> Result<String, Failure> {
+        if let Some(id) = self.pinned_cluster()? {
+            let pins = self.app_pins();
+            if pins.is_empty() || pins.iter().any(|pin| pin.parse().ok() != Some(id)) {
+                self.write_environments(Some(id))?;
+            }
+        }
+        self.describe_pin()
+    }
+
+    /// Says which cluster a current `app.env` accepts.
+    pub(super) fn describe_pin(&self) -> Result<String, Failure> {
+        Ok(match self.pinned_cluster()? {
+            Some(id) => format!(
+                "app.env pins cluster {id}. Set FENCEPOST_CLUSTER_ID to it in each application."
+            ),
+            None if self.pins_cluster() => {
+                "app.env accepts any cluster until `fencepost cluster form --dir` pins one.".to_owned()
+            }
+            None => "app.env accepts any cluster: see \"Pinning the cluster id\" in docs/reference/cluster.md."
+                .to_owned(),
+        })
+    }
+
+    /// Returns the ids in `app.env`, if it can be read. It has one line for systemd, and one for shells.
+    fn app_pins(&self) -> Vec<String> {
+        let text = read_text(&self.path.join("app.env")).unwrap_or_default();
+        let pins = text.lines().filter_map(|line| {
             let assignment = line.strip_prefix("export ").unwrap_or(line);
             let value = assignment.strip_prefix("FENCEPOST_CLUSTER_ID=")?;
             let id = value.trim().trim_matches(['"', '\'']);
-            (!id.is_empty() && id.parse().ok() != Some(known)).then_some(id)
-        })?;
+            (!id.is_empty()).then(|| id.to_owned())
+        });
+        pins.collect()
+    }
+
+    /// Returns a warning if `app.env` pins another cluster than that of the directory.
+    pub(crate) fn check_app_pin(&self) -> Option<String> {
+        let (known, path) = (self.known_cluster()?, self.path.join("app.env"));
+        let mut pins = self.app_pins().into_iter();
+        let other = pins.find(|pin| pin.parse().ok() != Some(known))?;
         Some(format!(
             "{} pins cluster {other}, but this directory belongs to cluster {known}, so the applications refuse it. Run \
              `fencepost cluster bundle --dir {}`, and give them the new file",
@@ -103,28 +155,5 @@ impl Directory {
         let failure = read_text(&path).err().filter(|_| path.exists())?;
         let why = failure.message();
         Some(format!("the pin of the applications is not checked: {why}"))
-    }
-
-    /// Returns a warning if the bundles in this directory could form a second cluster beside the running `cluster`.
-    pub(crate) fn warn_of_forming(&self, cluster: ClusterId) -> Option<String> {
-        if !are_founders(self.nodes.keys().copied().map(u64::from)) {
-            return None;
-        }
-        let read = |host| Bundle::read(&self.path.join(format!("{host}.tar")));
-        let mut bundles = self.nodes.values().flat_map(read);
-        let directory = quote(&self.path.display().to_string());
-        let remedy = match self.has_seen_cluster() {
-            true => format!(
-                "Run `fencepost cluster bundle --dir {directory}`, and use its bundles from now on. If your provisioning \
-                 tool replaces a machine whose bundle changes, let it replace only one at a time"
-            ),
-            false => format!(
-                "This command cannot write to {directory}: put {cluster} into the file {CLUSTER_ID} of the original \
-                 directory, and run `fencepost cluster bundle` there"
-            ),
-        };
-        bundles
-            .any(|bundle| !bundle.has_formed)
-            .then(|| format!("on new machines, the bundles would form a second cluster. {remedy}"))
     }
 }

@@ -1,17 +1,13 @@
 //! The part of `fencepost cluster install` that concerns the machine: its addresses and the data directory.
 
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs as _, UdpSocket};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use fencepost_server::config::{Config, is_blank};
-use fencepost_server::store::{AUTOMATIC_PERMIT, FORMING_PERMIT};
 
-use super::bundle::FOUNDER_COUNTS;
-use super::directory::read_text;
-use crate::certificates::files;
 use crate::os::unit::{self, PRIVATE_DIR, STATE_DIR, User};
 use crate::output::exit::{self, Failure, REFUSED, UNEXPECTED, USAGE};
 
@@ -52,7 +48,7 @@ pub(super) fn check_name(config: &Config) -> exit::CommandResult {
     {
         let why = format!("which also leads to another machine, {}", other.ip());
         return Err(refuse(why).hint(
-            "Each machine with this bundle would form its own cluster, and grant the same locks. Give `fencepost cluster init` \
+            "Each machine with this bundle could become a separate cluster, and grant the same locks. Give `fencepost cluster init` \
              one name for each machine. If all addresses lead to this one, as behind NAT, add --force.",
         ));
     }
@@ -206,78 +202,6 @@ pub(super) fn data_directory(config: &Config) -> PathBuf {
         true => unit::private_path(&config.data_dir),
         false => config.data_dir.clone(),
     }
-}
-
-/// Whether a node has run with this data directory. A blank one may have seen its cluster, and given up its permit.
-pub(super) fn has_run(config: &Config) -> bool {
-    data_directory(config).join("IDENTITY").exists()
-}
-
-/// Whether the peers are numbered as `cluster init` numbers them. Only such a bundle forms a cluster without `--new-cluster`.
-///
-/// A later bundle must not form a second cluster. It has other numbers, or else it lists a node that already has the data of
-/// the first cluster. Forming needs all listed nodes to be blank.
-pub(super) fn are_founders(numbers: impl ExactSizeIterator<Item = u64>) -> bool {
-    let count = numbers.len();
-    FOUNDER_COUNTS.contains(&count) && numbers.eq((1..).take(count))
-}
-
-pub(super) fn check_new_cluster(config: &Config) -> exit::CommandResult {
-    let directory = data_directory(config);
-    let problem = match config.cluster_setup.peers().len() {
-        _ if !is_blank(&directory) => format!("{} has the data of a cluster", directory.display()),
-        count if FOUNDER_COUNTS.contains(&count) => return Ok(()),
-        count => format!("the bundle lists {count} nodes, but a cluster starts with 1, 3 or 5"),
-    };
-    let hint = "See \"Lost disks\" in docs/repairing-a-cluster.md.";
-    Err(Failure::new(REFUSED, format_args!("--new-cluster: {problem}")).hint(hint))
-}
-
-/// Whether the node has given up its permit without joining the cluster that it has seen.
-pub(super) fn has_lost_permit(config: &Config) -> bool {
-    let directory = data_directory(config);
-    is_blank(&directory) && !directory.join(FORMING_PERMIT).exists()
-}
-
-/// Deletes the permit of an earlier bundle, unless an operator has asked for it.
-pub(super) fn revoke_automatic_permit(config: &Config) -> exit::CommandResult {
-    let directory = data_directory(config);
-    let permit = directory.join(FORMING_PERMIT);
-    if read_text(&permit).is_ok_and(|text| text == AUTOMATIC_PERMIT) {
-        fs::remove_file(permit)?;
-        fs::File::open(directory)?.sync_all()?;
-    }
-    Ok(())
-}
-
-/// `text` becomes the contents of the permit.
-pub(super) fn permit_forming(config: &Config, user: &User, text: &str) -> exit::CommandResult {
-    let directory = data_directory(config);
-    if !is_blank(&directory) {
-        return Ok(());
-    }
-    if directory.starts_with(PRIVATE_DIR) {
-        // systemd refuses any other mode.
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(PRIVATE_DIR)?;
-    }
-    // An existing directory keeps its owner, which systemd may map to the node's user.
-    if !directory.exists() {
-        fs::create_dir_all(&directory)?;
-        fs::set_permissions(&directory, Permissions::from_mode(0o700))?;
-        chown(&directory, Some(user.id), Some(user.groups[0]))?;
-    }
-    let found = directory.metadata()?;
-    let permit = directory.join(FORMING_PERMIT);
-    files::write_as(
-        Some((found.uid(), found.gid())),
-        &permit,
-        text.as_bytes(),
-        0o600,
-        true,
-    )
 }
 
 pub(super) fn systemctl(verb: &str) -> exit::CommandResult {

@@ -8,7 +8,7 @@ use std::path::Path;
 use fencepost_core::resource::IssuerName;
 use time::OffsetDateTime;
 
-use super::bundle::{self, Bundle, FOUNDER_COUNTS};
+use super::bundle::{self, Bundle};
 use super::directory::{self, Directory, NODES, Nodes, SETTINGS, parse_host, read_text};
 use super::{expiry, known_cluster};
 use crate::certificates::access_token::AccessToken;
@@ -21,6 +21,9 @@ use crate::output::{OutputFormat, console};
 use crate::text::shell::quote;
 
 const CA_DAYS: i64 = 3650;
+
+/// How many nodes a new cluster can have.
+const FOUNDER_COUNTS: [usize; 3] = [1, 3, 5];
 
 /// For a directory within a repository. A bundle has the key of its node.
 const GITIGNORE: &str = "# Secrets, and files with the paths of one machine. Share and back up the keys in another way.\n\
@@ -114,17 +117,9 @@ pub(super) fn init(args: &InitArgs, dir: Option<&Path>) -> exit::CommandResult {
     directory::write_nodes(&path, &(1..).zip(args.hosts.clone()).collect())?;
     known_cluster::enable_pin(&path)?;
     update(&Directory::open(&path)?, false, args.days)?;
-    if let [host] = &args.hosts[..] {
-        writeln!(
-            console::stdout(OutputFormat::Human),
-            "\nOne host means one machine, and a cluster of one node: install this bundle only once. If {host} stands for several \
-             machines, each would grant the same locks. Then start again, and name each machine. Once you add nodes, delete all copies of this bundle."
-        )?;
-    }
     Ok(writeln!(
         console::stdout(OutputFormat::Human),
-        "\nWhen all nodes run, check them here: fencepost cluster status --dir {shown}\n\
-         Then protect the bundles and app.env against a second cluster: fencepost cluster bundle --dir {shown}\n\
+        "\nWhen all nodes run, form the cluster here: fencepost cluster form --dir {shown}\n\
          An application needs ca.pem and app.token. app.env has its variables, and ops.env yours.\n\n\
          Back up {shown} after these steps, and keep it off the nodes: ca-key.pem can create nodes and callers.\n\
          The nodes need no backup."
@@ -157,22 +152,8 @@ pub(super) fn bundle(args: &BundleArgs, path: &Path) -> exit::CommandResult {
             }
         }
     }
-    let protection = match directory.has_seen_cluster() {
-        true => "These bundles form no second cluster, unless you install them with --new-cluster.",
-        false => {
-            "This directory has not seen its cluster yet, so its bundles may form one. Once the cluster runs, call it with \
-             `fencepost cluster status --dir`, and repeat this command."
-        }
-    };
-    writeln!(console::stdout(OutputFormat::Human), "{protection}")?;
-    let pin = match directory.pinned_cluster()? {
-        Some(id) => {
-            format!("pins cluster {id}. Set FENCEPOST_CLUSTER_ID to it in each application")
-        }
-        None => "accepts any cluster: see \"Pinning the cluster id\" in docs/reference/cluster.md"
-            .to_owned(),
-    };
-    writeln!(console::stdout(OutputFormat::Human), "app.env {pin}.")?;
+    let pin = directory.describe_pin()?;
+    writeln!(console::stdout(OutputFormat::Human), "{pin}")?;
     if !args.add.is_empty() || !args.remove.is_empty() {
         let advice = "The members of the cluster have not changed: see \"Upgrading and resizing\" in docs/upgrading.md.";
         writeln!(console::stdout(OutputFormat::Human), "{advice}")?;
@@ -180,7 +161,7 @@ pub(super) fn bundle(args: &BundleArgs, path: &Path) -> exit::CommandResult {
     Ok(())
 }
 
-/// Refuses a list in which an edit has replaced all hosts. Their bundles would form a second cluster with the same issuer.
+/// Refuses a list in which an edit has replaced all hosts. That could start a second cluster with the same issuer and CA.
 fn check_same_cluster(directory: &Directory) -> exit::CommandResult {
     let (path, peer_name) = (&directory.path, directory.peer_name()?);
     let is_of_node = |name: &&str| {
@@ -195,7 +176,7 @@ fn check_same_cluster(directory: &Directory) -> exit::CommandResult {
         return Ok(());
     }
     let message = format!(
-        "{NODES} lists none of the nodes of this directory ({}), so its bundles would form a second cluster with the same issuer",
+        "{NODES} lists none of the nodes of this directory ({}), so its bundles would be for a second cluster with the same issuer",
         known.join(", ")
     );
     Err(Failure::new(USAGE, message).hint(format_args!(
@@ -268,7 +249,6 @@ fn update(directory: &Directory, renew: bool, days: i64) -> exit::CommandResult 
         let bundle = Bundle {
             files: files.into(),
             created: now.unix_timestamp().unsigned_abs(),
-            has_formed: directory.has_seen_cluster(),
         };
         let (config, of_files) = bundle.check(SETTINGS)?;
         warnings.extend(of_files);
@@ -311,7 +291,7 @@ fn check_same_issuer(file: &Path, new: &Bundle) -> exit::CommandResult {
 
 fn write_if_changed(file: &Path, mut bundle: Bundle) -> Result<&'static str, Failure> {
     if let Ok(old) = Bundle::read(file) {
-        if old.files == bundle.files && old.has_formed == bundle.has_formed {
+        if old.files == bundle.files {
             return Ok("unchanged");
         }
         // `install` refuses an older bundle, so the order must not depend on the clock.
