@@ -40,7 +40,7 @@ inputs() {
     login) files "${guard_test[@]}" "${python_tools[@]}" tests/integrations/login docs/{guards,reference}/login.md 'tests/compatibility/releases/*/login.sql' ;;
     web_page_lints) files .ci/ui src/cli/commands/ui/page tests/integrations/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
     payment) files .ci/steps/fencing.sh "${python_tools[@]}" clients/python/src examples/recipes tests/integrations/recipes clients/go ;;
-    alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/{alerts-test.yaml,dashboard} ;;
+    alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/{alerts{,-hourly}-test.yaml,dashboard} ;;
     chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh} tools/render-chart docs/kubernetes.md ;;
     logrotate) files "${deploy_test[@]}" deploy/{logrotate,three-nodes.toml} tests/deploy/logrotate ;;
     publish) files .ci/publish "${python_tools[@]}" tools/{publish,releasing/central} 'tools/rehearsal/*.py' tests/deploy/{common.sh,publish} ;;

@@ -15,7 +15,7 @@ step_chart() {
 step_alerts() {
     install_prometheus
     promtool check config deploy/monitoring/prometheus.yaml
-    promtool test rules tests/deploy/alerts-test.yaml
+    promtool test rules tests/deploy/alerts{,-hourly}-test.yaml
     from_apt jq jq
     tests/deploy/dashboard
 }

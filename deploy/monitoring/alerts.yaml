@@ -127,6 +127,20 @@ groups:
           summary: "The leader of cluster {{ $labels.fencepost_cluster }} changes often."
           runbook_url: docs/monitoring.md#fencepostfrequentleaderchanges
 
+      # The week goes on while nodes restart or are replaced, and through an outage of up to a day. A node that is gone
+      # would report its last value for that day, so the present values come first.
+      - alert: FencepostNotFinalized
+        expr: |
+          (
+            max by (fencepost_cluster) (fencepost_finalize_pending)
+            or max by (fencepost_cluster) (last_over_time(fencepost_finalize_pending[1d]))
+          ) == 1
+        for: 7d
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.fencepost_cluster }} was upgraded over a week ago, but is not finalized."
+          runbook_url: docs/monitoring.md#fencepostnotfinalized
+
       - alert: FencepostNotScraped
         expr: absent(up{fencepost_cluster!=""}) or group(fencepost_build_info{fencepost_cluster=""})
         for: 5m

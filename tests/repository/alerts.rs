@@ -6,7 +6,10 @@ use crate::tree::{Tree, assert_none, assert_one};
 
 const RULES: &str = "deploy/monitoring/alerts.yaml";
 const DASHBOARD: &str = "deploy/monitoring/dashboard.json";
-const TESTS: &str = "tests/deploy/alerts-test.yaml";
+const TESTS: [&str; 2] = [
+    "tests/deploy/alerts-test.yaml",
+    "tests/deploy/alerts-hourly-test.yaml",
+];
 const PAGE: &str = "docs/monitoring.md";
 
 /// These have the metrics of clients.
@@ -48,7 +51,8 @@ fn unknown_metrics(tree: &Tree) -> Vec<String> {
 }
 
 fn incomplete_alerts(tree: &Tree) -> Vec<String> {
-    let (headings, tests) = (markdown::anchors(tree.text(PAGE)), tree.text(TESTS));
+    let headings = markdown::anchors(tree.text(PAGE));
+    let tests = TESTS.map(|path| tree.text(path)).concat();
     let mut problems = Vec::new();
     for rule in tree.text(RULES).split("- alert: ").skip(1) {
         let name = rule.lines().next().unwrap_or_default();

@@ -93,6 +93,8 @@ impl HealthMonitor {
         let (due, marks, marks_bytes) = self.raft.state().read(count).unwrap_or_default();
         let voters = status.members.iter().filter(|member| member.voter).count();
         let leader = raft.leadership.leader.map_or(0, |leader| leader.node_id);
+        // A new cluster sets its level before its first floor, and a node that has not applied that does not know it.
+        let is_finalize_pending = status.floor > 0 && status.level < status.level_max;
         let mut samples = telemetry::process_samples();
         let mut read = |metric, label: &str, value: SampleValue| {
             samples.push(Sample {
@@ -117,6 +119,7 @@ impl HealthMonitor {
                 sampled::FOREIGN_ADDRESSES,
                 number(self.raft.foreign_addresses()),
             ),
+            (sampled::FINALIZE_PENDING, u64::from(is_finalize_pending)),
             (sampled::CLOCK_WRONG, u64::from(self.raft.is_clock_wrong())),
             (sampled::FLOOR_AHEAD, self.raft.floor_ahead().as_secs()),
             (sampled::LIVE_LEASES, status.live_leases),

@@ -173,6 +173,9 @@ metrics! {
             "1 if /readyz returns 200, otherwise 0.";
         CLUSTER_INFO: Gauge = "fencepost_cluster_info" by ["id"],
             "Always 1. The label is the id of this node's cluster. A node without a cluster has no series.";
+        FINALIZE_PENDING: Gauge = "fencepost_finalize_pending",
+            "1 if this node has features that its cluster has not enabled, otherwise 0. Once all nodes are upgraded, \
+             `fencepost cluster finalize` enables them.";
         FOREIGN_ADDRESSES: Gauge = "fencepost_foreign_member_addresses",
             "Peer addresses of members that a node of another cluster uses: it answers a new connection there, or \
              keeps calling this node with that address as its own.";

@@ -3,7 +3,7 @@
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::{
     fake::{Action, FakeNode},
-    nodes::{Cluster, default_binary},
+    nodes::{Cluster, default_binary, pages},
 };
 use serde_json::json;
 
@@ -19,6 +19,14 @@ async fn old_site() -> Site {
     cluster.wait_until_ready().await;
     cluster.use_binary(1, default_binary());
     Site(cluster)
+}
+
+async fn is_finalize_pending(site: &Site) -> bool {
+    let address = site.0.layout.http_address(1);
+    let (_, metrics) = pages::get(address, "/metrics").await.unwrap();
+    let mut lines = metrics.lines();
+    let value = lines.find_map(|line| line.strip_prefix("fencepost_finalize_pending "));
+    value.unwrap() == "1"
 }
 
 /// Checks that both forms of `revoke` refuse, and that `--now` and `--dry-run` work.
@@ -39,9 +47,7 @@ async fn an_upgraded_cluster_lets_holders_stop_once_it_is_finalized() {
     let mut site = old_site().await;
     expect_only_immediate_revocations(&site).await;
     assert_eq!(site.json("cluster status").await["finalize_due"], false);
-    let refused = site.run("cluster finalize").await;
-    assert_eq!(refused.code, Some(3));
-    refused.assert_reports("node 1 has an older version");
+    assert!(!is_finalize_pending(&site).await);
 
     site.0.kill_all();
     site.0.start_and_wait().await;
@@ -52,36 +58,26 @@ async fn an_upgraded_cluster_lets_holders_stop_once_it_is_finalized() {
     let own = &status["nodes"][0]["own"];
     assert_eq!([&own["level"], &own["level_max"]], [0, 1]);
     assert_eq!(status["finalize_due"], true);
+    assert!(is_finalize_pending(&site).await);
 
     let text = site.text("cluster finalize").await;
     assert_contains(&text, &["cannot be downgraded"]);
     let expected = json!({"outcome": "finalized", "level": 1, "already": true});
     assert_eq!(site.json("cluster finalize").await, expected);
     assert!(!site.text("cluster status").await.contains(note));
+    assert!(!is_finalize_pending(&site).await);
     let token = site.take("jobs", "1h").await;
     site.begin(&format!("jobs {token}"));
 }
 
 async fn upgraded_node(action: fn() -> Action) -> FakeNode {
     let node = FakeNode::start(move |call, _| match call {
-        "finalize" | "begin_revocation" => action(),
+        "finalize" => action(),
         _ => Action::Answer,
     })
     .await;
     node.configure(|node| node.level_max = 1);
     node
-}
-
-#[tokio::test]
-async fn an_old_leader_behind_an_upgraded_node_is_a_refusal() {
-    let node = upgraded_node(|| Action::Answer).await;
-    let options = ["--endpoints", &node.address, "--timeout", SHORT_TIMEOUT];
-    let finalize = [&["cluster", "finalize"][..], &options].concat();
-    let revoke = [&["revoke", "jobs", "7"][..], &options].concat();
-    let (finalize, revoke) = tokio::join!(fencepost(&finalize), fencepost(&revoke));
-    assert_eq!((finalize.code, revoke.code), (Some(3), Some(3)));
-    finalize.assert_reports("the leader has an older version");
-    assert_contains(&revoke.stderr, &["fencepost cluster finalize", "--now"]);
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use fencepost::NodeStatus;
 use serde::Serialize;
 
-use crate::output::exit::{self, Failure, REFUSED};
+use crate::output::exit;
 use crate::session::caller::{Caller, NextStep};
 use crate::session::health::Health;
 
@@ -30,17 +30,8 @@ struct FinalizedJson {
 }
 
 pub(super) async fn run(caller: Caller) -> exit::CommandResult {
-    let status = caller.client.status().await;
-    let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
-    // The client would search for a node that has the call until its timeout.
-    if status.level_max == 0 {
-        return Err(refuse_old(&caller, &format!("node {}", status.node_id)));
-    }
     let finalized = caller.client.finalize().await.map_err(|error| {
         let had_effect = error.can_have_had_effect();
-        if error.is_unsupported() && !had_effect {
-            return refuse_old(&caller, "the leader");
-        }
         let next = NextStep::repeat(UNKNOWN_OUTCOME_ADVICE);
         caller.report_unfinished(&error, had_effect, &next, &())
     })?;
@@ -57,13 +48,6 @@ pub(super) async fn run(caller: Caller) -> exit::CommandResult {
         already: finalized.already,
     };
     caller.print(&human, &json)
-}
-
-fn refuse_old(caller: &Caller, node: &str) -> Failure {
-    let message = format!("the cluster cannot be finalized, because {node} has an older version");
-    let failure = Failure::new(REFUSED, message)
-        .hint("Upgrade all nodes first. `fencepost cluster status` shows their versions.");
-    caller.report_failure("refused", failure)
 }
 
 /// Returns whether all members have answered, and support a higher level than the cluster has.
