@@ -18,7 +18,7 @@ use crate::transport::method::{BeginRevocation, Revoke};
 pub struct RevokeReport {
     /// [`RevokeOutcome::Revoked`] also while the revocation is pending.
     pub outcome: RevokeOutcome,
-    /// An earlier call had revoked the grant, possibly an attempt of this one. Nodes of 0.1.10 never report this.
+    /// An earlier call had revoked the grant, possibly an attempt of this one.
     pub already: bool,
     /// Set if the grant still keeps its resource, so that its holder can stop.
     pub pending: Option<PendingRevocation>,
@@ -41,8 +41,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Refused`](crate::ErrorKind::Refused) until the cluster is [finalized](Self::finalize), and
-    /// [unsupported](Error::is_unsupported) at nodes of 0.1.10. The call is safe to repeat.
+    /// [`ErrorKind::Refused`](crate::ErrorKind::Refused) until the cluster is [finalized](Self::finalize). The call
+    /// is safe to repeat.
     pub async fn begin_revocation(
         &self,
         resource: &ResourceName,

@@ -165,7 +165,7 @@ pub struct NodeStatus {
     /// The level of its state, which says what commands the log may have. [`Client::finalize`](crate::Client::finalize)
     /// raises it.
     pub level: u32,
-    /// The highest level that the node supports; 0 for a node of 0.1.10.
+    /// The highest level that the node supports.
     pub level_max: u32,
     /// The time since the process started.
     #[serde(rename = "uptime_ms", serialize_with = "milliseconds")]

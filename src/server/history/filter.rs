@@ -7,7 +7,7 @@ use fencepost_issuer::Event;
 pub(crate) struct Filter {
     pub(crate) name: NameFilter,
     pub(crate) renewals: bool,
-    /// Clients of 0.1.10 fail at an event that they do not know.
+    /// A watch gets these events only if it asks for them.
     pub(crate) pending_revocations: bool,
 }
 

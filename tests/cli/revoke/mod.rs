@@ -52,7 +52,7 @@ impl Site {
     /// Starts `revoke`, and returns once it waits.
     fn begin(&self, arguments: &str) -> Running {
         let mut running = Running::start(&mut self.command(&format!("revoke {arguments}")));
-        running.wait_for("A dead holder, or a client of 0.1.10");
+        running.wait_for("A dead holder may keep its lock");
         running
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use fencepost::{Error, ErrorKind, PendingRevocation, RevokeOutcome, RevokeReport};
 use serde::Serialize;
 
-use super::revoker::{Revoker, refuse_unfinalized};
+use super::revoker::Revoker;
 use super::wait::{self, Pending};
 use crate::os::stop_signals::StopSignals;
 use crate::output::console::ProgressLine;
@@ -75,21 +75,10 @@ async fn revoke(
     revoker: Revoker<'_>,
 ) -> Result<RevokeReport, Failure> {
     let client = &caller.client;
-    if !revoker.now {
-        let status = client.status().await;
-        let status = status.map_err(|error| caller.report_error(&error, &NextStep::none()))?;
-        // The client would search for a node that has the call until its timeout. A newer leader refuses by itself.
-        if status.level_max == 0 {
-            return Err(refuse_unfinalized(caller));
-        }
-    }
     let error = match revoker.revoke(client, grant.resource, grant.token).await {
         Ok(report) => return Ok(report),
         Err(error) => error,
     };
-    if !revoker.now && error.is_unsupported() && !error.can_have_had_effect() {
-        return Err(refuse_unfinalized(caller));
-    }
     let failure = caller.report_error(&error, &NextStep::repeat(REPEAT_ADVICE));
     Err(match error.kind() {
         ErrorKind::Refused => explain_part(failure, caller, grant, revoker).await,

@@ -47,7 +47,7 @@ impl Pending {
     pub(super) fn announcement(self, holders: &str, options: &str) -> String {
         let mut text = format!(
             "Waiting for {holders} to stop, for up to {}. Ctrl-C ends only the wait.\n\
-             A dead holder, or a client of 0.1.10, may keep its lock until then.",
+             A dead holder may keep its lock until then.",
             duration::human(self.remaining)
         );
         if self.remaining > LONG_LEASE {
