@@ -98,7 +98,7 @@ async fn the_right_to_hold_a_semaphore_is_enough_to_inspect_it() {
         (
             "fencepost hold transfers --slots 1 -- fencepost inspect transfers",
             0,
-            "transfers/slots/0 is held by team/",
+            "working  slots/0 ",
         ),
         ("fencepost inspect other", 3, "may not read"),
         (

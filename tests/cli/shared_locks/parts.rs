@@ -41,13 +41,35 @@ async fn ordinary_locks_below_a_name_are_no_parts() {
 
 #[tokio::test]
 async fn inspect_shows_the_holders_and_the_waiters_of_a_semaphore() {
-    let script = r#"T=$(take slots/0 ann)
-        fencepost hold $R --slots 1 --wait 1m -- true &
-        has "1 waiting; to see who, run: fencepost inspect $R/slots/queue"
+    let script = r#"take slots/10 ben; take slots/2 ann
+        trap 'kill $(jobs -p)' EXIT
+        for waiter in zoe cem eva; do
+            fencepost acquire $R/slots/queue --holder $waiter --take-over --ttl 10m --wait 10m >/dev/null 2>&1 &
+            has " $waiter$"
+        done
+        rows() { fencepost inspect $R | awk '/^  [a-z]/ { printf "%s %s %s, ", $1, $2, $NF }'; }
         has "^$R is in use as a semaphore"
-        has "$R/slots/0 is held by ann"
-        fencepost inspect $R -o json | grep '"semaphore":{"holders":.{"resource":"[^"]*/slots/0".*"waiting":1}'
-        fencepost release $R/slots/0 $T --holder ann
-        wait"#;
+        working="working slots/2 ann, working slots/10 ben"
+        test "$(rows)" = "$working, waiting slots/queue zoe, queued slots/queue cem, queued slots/queue eva, "
+        fencepost inspect $R -o json | grep '"semaphore":{"holders":.{"resource":"[^"]*/slots/10".*"waiting":3,' |
+            grep '"first_waiter":{[^}]*"holder":"zoe".*"queued":.*"holder":"cem".*"holder":"eva"'
+
+        # These two have taken slots, and have not left the queue yet.
+        take slots/11 zoe; take slots/12 cem
+        test "$(rows)" = "$working, working slots/11 zoe, working slots/12 cem, queued slots/queue eva, "
+        fencepost inspect $R -o json | grep '"waiting":1,"first_waiter":null'"#;
+    expect_with_node(&[(script, 0, "")]).await;
+}
+
+#[tokio::test]
+async fn inspect_tells_the_callers_of_a_semaphore_apart() {
+    let script = r#"fencepost hold $R --slots 2 --holder ann --at-least 10m -- true
+        T=$(take slots/1 ben)
+        fencepost hold $R --slots 2 --holder cem --wait 1m -- true &
+        has "waiting  *slots/queue .* cem:"
+        has "finished  *slots/0 .* ann:"
+        has "working  *slots/1 .* ben$"
+        fencepost release $R/slots/1 $T --holder ben
+        wait $!"#;
     expect_with_node(&[(script, 0, "")]).await;
 }

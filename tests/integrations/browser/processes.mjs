@@ -78,6 +78,11 @@ export class Cluster {
     this.#variables = { ...this.#variables, ...files };
   }
 
+  /** Later commands still trust the CA, but do not act as `ops`. */
+  dropCertificate() {
+    this.#variables = { ...this.#variables, FENCEPOST_CERT: undefined, FENCEPOST_KEY: undefined };
+  }
+
   /** @param {string[]} flags for all nodes */
   async start(...flags) {
     this.#flags.push(...flags);

@@ -214,11 +214,16 @@ async fn as_many_commands_run_as_there_are_slots() {
     let has_queue = async || (list(endpoints).await.len() == 3).then_some(());
     eventually("the waiter has the queue lock", TIMEOUT, has_queue).await;
     let inspected = crate::fencepost(&["inspect", "s", "--endpoints", endpoints]).await;
-    assert!(inspected.stdout.contains("inspect s/slots/queue"));
-    for printed in [expect_code(start("s --slots 2"), 123), inspected.stdout] {
-        assert!(printed.contains("s/slots/0 is held by ann:"), "{printed}");
-        assert!(printed.contains("s/slots/1 is held by bob:"), "{printed}");
+    for row in [
+        "working  slots/0 ",
+        "working  slots/1 ",
+        "waiting  slots/queue ",
+    ] {
+        assert!(inspected.stdout.contains(row), "{}", inspected.stdout);
     }
+    let printed = expect_code(start("s --slots 2"), 123);
+    assert!(printed.contains("s/slots/0 is held by ann:"), "{printed}");
+    assert!(printed.contains("s/slots/1 is held by bob:"), "{printed}");
     for (running, files) in [first, second].into_iter().zip(&files) {
         std::fs::write(files.path().join("go"), "").unwrap();
         expect_code(running, 0);

@@ -13,7 +13,7 @@ use crate::output::json::GrantJson;
 use crate::output::table::{Align, Columns};
 use crate::output::{OutputFormat, exit, stage};
 use crate::session::caller::{Caller, NextStep};
-use crate::session::parts::{Parts, QueuedLock, slots_prefix, unreadable_note};
+use crate::session::parts::{Parts, QueuedLock, may_read_only_parts, unreadable_note};
 use crate::session::permissions::{self, may_read};
 use crate::text::duration::{self, millis};
 use crate::text::shell::quote;
@@ -44,18 +44,13 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
     let identity = permissions::identity(client, caller.has_tls).await;
     let identity = identity.map_err(report)?;
     let identity = identity.as_ref();
-    let reads_only_parts =
-        may_read(identity, &slots_prefix(name)) && !may_read(identity, name.as_str());
-    if reads_only_parts && caller.output == OutputFormat::Human {
+    if may_read_only_parts(identity, name) && caller.output == OutputFormat::Human {
         let parts = Parts::read(client, identity, name).await.map_err(report)?;
         return caller.print(&parts_alone(identity, name, &parts), &());
     }
     let lock = QueuedLock::read(client, name).await.map_err(report)?;
     let parts = Parts::read(client, identity, name).await.map_err(report)?;
-    // A part that the caller can see explains why the cluster reports one.
-    let unexplained = lock
-        .parts_in_use
-        .filter(|_| parts.busy_resource().is_none());
+    let unexplained = parts.others_in_use(lock.parts_in_use);
     let note = unreadable_note(identity, name, unexplained);
     let has_hidden_part = note.is_some() && unexplained == Some(true);
     let json = InspectJson {
@@ -67,7 +62,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
         semaphore: parts.semaphore.as_ref().map(SemaphoreJson::new),
         shared_lock: parts.shared_lock.as_ref().map(SharedLockJson::new),
     };
-    let mut sections = parts::sections(name, &parts);
+    let mut sections = parts::sections(&parts);
     sections.push(match sections.is_empty() && !has_hidden_part {
         true => lock.summary(name),
         false => format!("The ordinary lock {}", lock.summary(name)),
@@ -82,7 +77,7 @@ pub(crate) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
 
 /// The text for a caller that may read parts of `name`, but not the ordinary lock.
 fn parts_alone(identity: Option<&CallerIdentity>, name: &ResourceName, parts: &Parts) -> String {
-    let mut sections = parts::sections(name, parts);
+    let mut sections = parts::sections(parts);
     if sections.is_empty() {
         if may_read(identity, &format!("{name}/")) {
             sections.push("If it is a shared lock, it is not in use.".to_owned());

@@ -2,31 +2,26 @@
 
 use std::time::Duration;
 
-use fencepost_core::resource::ResourceName;
 use serde::Serialize;
 
 use super::WaiterJson;
 use crate::output::json::GrantJson;
 use crate::output::stage;
 use crate::output::table::{Align, Columns};
-use crate::session::parts::{Parts, Semaphore, SharedCaller, SharedLock};
-use crate::session::queue::slot_held_by;
+use crate::session::parts::{CallerRow, CallerTable, Kind, Parts, Semaphore, SharedLock};
 use crate::text::duration;
 use crate::text::shell::quote;
 
 /// Returns a section for the shared lock and one for the semaphore, if they are in use.
-pub(super) fn sections(name: &ResourceName, parts: &Parts) -> Vec<String> {
-    let name = quote(name.as_str());
-    let shared = parts.shared_lock.iter().map(|it| shared_text(&name, it));
-    let semaphore = parts.semaphore.iter().map(|it| semaphore_text(&name, it));
-    shared.chain(semaphore).collect()
+pub(super) fn sections(parts: &Parts) -> Vec<String> {
+    parts.tables().map(|table| section(&table)).collect()
 }
 
-fn shared_text(name: &str, lock: &SharedLock) -> String {
-    let cells = |caller: SharedCaller<'_>| {
+fn section(table: &CallerTable<'_>) -> String {
+    let cells = |caller: &CallerRow<'_>| {
         [
-            caller.state.to_owned(),
-            caller.side,
+            caller.state.as_str().to_owned(),
+            caller.part.to_owned(),
             duration::short(Duration::from_millis(caller.age_ms)),
             caller
                 .grant
@@ -38,42 +33,34 @@ fn shared_text(name: &str, lock: &SharedLock) -> String {
             ),
         ]
     };
-    let mut rows = vec![["STATE", "SIDE", "AGE", "TOKEN", "HOLDER"].map(str::to_owned)];
-    rows.extend(lock.callers().map(cells));
+    let part = match table.kind {
+        Kind::Semaphore => "PART",
+        Kind::SharedLock => "SIDE",
+    };
+    let mut rows = vec![["STATE", part, "AGE", "TOKEN", "HOLDER"].map(str::to_owned)];
+    rows.extend(table.rows.iter().map(cells));
     let (left, right) = (Align::Left, Align::Right);
     let columns = Columns::fit([left, left, right, left, left], &rows);
     let lines: Vec<_> = rows.iter().map(|row| columns.row(row)).collect();
-    let table = lines.join("\n  ");
-    format!("{name} is in use as a shared lock:\n\n  {table}")
-}
-
-fn semaphore_text(name: &str, semaphore: &Semaphore) -> String {
-    let holders = semaphore.holders.iter();
-    let mut lines: Vec<_> = holders
-        .map(|grant| format!("{}, with token {}", slot_held_by(grant), grant.token))
-        .collect();
-    if semaphore.waiting > 0 {
-        lines.push(format!(
-            "{} waiting; to see who, run: fencepost inspect {}",
-            semaphore.waiting,
-            quote(semaphore.queue_lock.as_str())
-        ));
-    }
-    let lines = lines.join("\n  ");
-    format!("{name} is in use as a semaphore:\n\n  {lines}")
+    let (name, kind) = (quote(table.name.as_str()), table.kind.as_str());
+    format!("{name} is in use as a {kind}:\n\n  {}", lines.join("\n  "))
 }
 
 #[derive(Serialize)]
 pub(super) struct SemaphoreJson<'a> {
     holders: Vec<GrantJson<'a>>,
-    waiting: u32,
+    waiting: usize,
+    first_waiter: Option<GrantJson<'a>>,
+    queued: Vec<WaiterJson<'a>>,
 }
 
 impl<'a> SemaphoreJson<'a> {
     pub(super) fn new(semaphore: &'a Semaphore) -> Self {
         Self {
             holders: semaphore.holders.iter().map(GrantJson::new).collect(),
-            waiting: semaphore.waiting,
+            waiting: semaphore.waiting(),
+            first_waiter: semaphore.first_waiter().map(GrantJson::new),
+            queued: semaphore.queued().iter().map(WaiterJson::new).collect(),
         }
     }
 }

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use fencepost::{Client, Error, GrantRecord, GrantStart, LiveGrant, Lock};
+use fencepost::{Client, Error, GrantRecord, GrantStart, LiveGrant, Lock, LockDetails};
 use fencepost_core::resource::ResourceName;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
 use crate::output::json::RevocationJson;
 use crate::session::page_size;
-use crate::session::parts::{Parts, Semaphore, SharedLock, waits_for_other_side};
+use crate::session::parts::{
+    CallerState, CallerTable, Parts, Whole, is_waiting, may_read_only_parts, unreadable_note,
+};
 use crate::session::permissions::may_read;
 use crate::session::shared_lock::{SharedGrants, lock_of};
 use crate::text::duration::millis;
@@ -23,23 +25,33 @@ const SEARCHED_MAX: usize = 10_000;
 /// With more grants, the timeline becomes unreadable.
 const GRANTS_MAX: usize = 50;
 
-/// Returns a page of locks by name. On the first page, those with the longest queues come before them.
+/// Returns a page of locks by name. Those with the longest queues are at the top of the first page, and on no other.
 pub(super) async fn list(
     client: &Client,
     prefix: &str,
     page: Option<&str>,
 ) -> Result<Value, Error> {
     let is_first = page.is_none();
-    let (contended, by_name) = tokio::try_join!(
-        // Later pages need only the counts.
-        client.contended(prefix, if is_first { PAGE_SIZE } else { 1 }, None),
+    let (contended, mut by_name) = tokio::try_join!(
+        client.contended(prefix, PAGE_SIZE, None),
         client.locks(prefix, PAGE_SIZE, page),
     )?;
+    let is_new = |lock: &Lock| {
+        contended
+            .locks
+            .iter()
+            .all(|other| other.resource != lock.resource)
+    };
+    if !is_first && by_name.next.is_some() && !by_name.locks.iter().any(is_new) {
+        // This page would be empty, although more locks follow.
+        by_name = client
+            .locks(prefix, PAGE_SIZE, by_name.next.as_deref())
+            .await?;
+    }
     let first = if is_first { &contended.locks[..] } else { &[] };
-    let is_new = |lock: &&Lock| first.iter().all(|other| other.resource != lock.resource);
     let shown: Vec<_> = first
         .iter()
-        .chain(by_name.locks.iter().filter(is_new))
+        .chain(by_name.locks.iter().filter(|lock| is_new(lock)))
         .collect();
     let listed = Listed {
         prefix,
@@ -118,16 +130,16 @@ impl Listed<'_> {
         }
         let further =
             try_join_all(unlisted.iter().map(|name| SharedGrants::read(client, name))).await?;
-        let is_waiting = |grant: &LiveGrant| {
+        let waits = |grant: &LiveGrant| {
             let listed = self.locks.iter().filter_map(|lock| lock.grant.as_ref());
-            waits_for_other_side(
+            is_waiting(
                 grant,
                 listed.chain(further.iter().flat_map(SharedGrants::all)),
             )
         };
         Ok(shown
             .iter()
-            .map(|one| lock(one, now_unix_ms, is_waiting))
+            .map(|one| lock(one, now_unix_ms, waits))
             .collect())
     }
 
@@ -141,17 +153,37 @@ impl Listed<'_> {
     }
 }
 
-/// Returns a lock with the semaphore and the shared lock of its name, or with the shared lock that it belongs to.
+/// Returns a lock with the semaphore and the shared lock of its name, and with the one that it is a part of. The notes
+/// say which of these the caller may not read.
 pub(super) async fn details(client: &Client, resource: &ResourceName) -> Result<Value, Error> {
-    let (details, identity) = tokio::try_join!(
-        client.describe(resource, PAGE_SIZE, None),
-        client.who_am_i()
-    )?;
-    let parts = Parts::read(client, identity.as_ref(), resource).await?;
-    let whole = match lock_of(resource) {
-        Some((name, _)) => SharedLock::read(client, identity.as_ref(), &name).await?,
-        None => None,
+    let identity = client.who_am_i().await?;
+    let identity = identity.as_ref();
+    let own = match may_read_only_parts(identity, resource) {
+        true => None,
+        false => Some(client.describe(resource, PAGE_SIZE, None).await?),
     };
+    let parts = Parts::read(client, identity, resource).await?;
+    let whole = Whole::of(resource);
+    let siblings = match &whole {
+        Some(whole) => whole.read(client, identity).await?,
+        None => Parts::default(),
+    };
+    let others_in_use = parts.others_in_use(own.as_ref().and_then(|it| it.parts_in_use));
+    let notes = [
+        own.is_none()
+            .then(|| "You may not read the ordinary lock of this name.".to_owned()),
+        whole.and_then(|it| it.unreadable_note(identity)),
+        unreadable_note(identity, resource, others_in_use),
+    ];
+    let tables = parts.tables().chain(siblings.tables());
+    Ok(json!({
+        "lock": own.map(|it| lock_with_waiters(&it, &siblings)),
+        "tables": tables.map(|it| caller_table(&it)).collect::<Value>(),
+        "notes": notes.into_iter().flatten().collect::<Value>(),
+    }))
+}
+
+fn lock_with_waiters(details: &LockDetails, siblings: &Parts) -> Value {
     let waiters = details.waiters.iter().map(|waiter| {
         json!({
             "position": waiter.position,
@@ -160,38 +192,38 @@ pub(super) async fn details(client: &Client, resource: &ResourceName) -> Result<
             "remaining_ms": millis(waiter.remaining),
         })
     });
-    let is_waiting = |grant: &LiveGrant| whole.as_ref().is_some_and(|it| it.is_waiting(grant));
-    let mut json = lock(&details.lock, details.now_unix_ms, is_waiting);
+    let waits = |grant: &LiveGrant| {
+        let rows = siblings.tables().flat_map(|table| table.rows);
+        is_waiting(grant, rows.filter_map(|row| row.grant))
+    };
+    let mut json = lock(&details.lock, details.now_unix_ms, waits);
     json["waiters"] = waiters.collect();
-    json["semaphore"] = json!(
-        parts
-            .semaphore
-            .map(|it| semaphore(&it, details.now_unix_ms))
-    );
-    let shared = parts.shared_lock.or(whole);
-    json["shared_lock"] = json!(shared.map(|it| shared_lock(&it, details.now_unix_ms)));
-    Ok(json)
+    json
 }
 
-fn semaphore(semaphore: &Semaphore, now_unix_ms: u64) -> Value {
-    let slots = semaphore
-        .holders
-        .iter()
-        .map(|live| json!({"resource": live.resource.as_str(), "grant": grant(live, now_unix_ms)}));
-    json!({"slots": slots.collect::<Value>(), "waiting": semaphore.waiting})
-}
-
-fn shared_lock(lock: &SharedLock, now_unix_ms: u64) -> Value {
-    let callers = lock.callers().take(PAGE_SIZE as usize).map(|caller| {
+fn caller_table(table: &CallerTable<'_>) -> Value {
+    let callers = table.rows.iter().take(PAGE_SIZE as usize).map(|caller| {
+        let revocation = caller.grant.and_then(|live| live.revocation.as_ref());
         json!({
-            "state": caller.state,
-            "side": caller.side,
+            "state": caller.state.as_str(),
+            "part": caller.part,
             "holder": caller.holder.as_str(),
             "age_ms": caller.age_ms,
-            "grant": caller.grant.map(|live| grant(live, now_unix_ms)),
+            "resource": caller.grant.map(|live| live.resource.as_str()),
+            "revocation": revocation.map(RevocationJson::new),
         })
     });
-    json!({"callers": callers.collect::<Value>(), "count": lock.callers().count()})
+    let states = table.rows.iter().map(|caller| caller.state);
+    let waiters = states
+        .filter(|state| matches!(state, CallerState::Waiting | CallerState::Queued))
+        .count();
+    json!({
+        "kind": table.kind.as_str(),
+        "name": table.name.as_str(),
+        "callers": callers.collect::<Value>(),
+        "holders": table.rows.len() - waiters,
+        "waiters": waiters,
+    })
 }
 
 pub(super) async fn history(client: &Client, resource: &ResourceName) -> Result<Value, Error> {
@@ -204,11 +236,12 @@ pub(super) async fn history(client: &Client, resource: &ResourceName) -> Result<
     }))
 }
 
-fn lock(lock: &Lock, now_unix_ms: u64, is_waiting: impl Fn(&LiveGrant) -> bool) -> Value {
+fn lock(lock: &Lock, now_unix_ms: u64, waits: impl Fn(&LiveGrant) -> bool) -> Value {
     json!({
         "resource": lock.resource.as_str(),
         "grant": lock.grant.as_ref().map(|live| grant(live, now_unix_ms)),
-        "is_waiting": lock.grant.as_ref().is_some_and(is_waiting),
+        "is_waiting": lock.grant.as_ref().is_some_and(waits),
+        "whole": Whole::of(&lock.resource).map(|it| it.name.to_string()),
         "queue": lock.queue,
     })
 }
@@ -243,6 +276,5 @@ fn record(record: &GrantRecord) -> Value {
         "from_unix_ms": from,
         "began_earlier": matches!(record.from, GrantStart::Before(_)),
         "end": end,
-        "pending_revocation": record.pending_revocation.as_ref().map(RevocationJson::new),
     })
 }

@@ -4,13 +4,14 @@
 
 use fencepost::{CallerIdentity, Client, Error, LiveGrant, SharedLockNames, Waiter};
 use fencepost_core::parts::{SHARED_SLOTS, Side, shared_lock_of};
-use fencepost_core::resource::{Holder, ResourceName};
+use fencepost_core::resource::ResourceName;
 
-use super::{QueuedLock, list_numbered};
+use super::{CallerRow, CallerTable, Kind, QueuedLock, list_numbered};
 use crate::session::permissions::may_read;
 use crate::session::shared_lock::SLOTS_PAGE_SIZE;
 
 pub(crate) struct SharedLock {
+    name: ResourceName,
     /// The grants of both sides, sorted by token.
     grants: Vec<(Side, LiveGrant)>,
     exclusive: QueuedLock,
@@ -18,21 +19,9 @@ pub(crate) struct SharedLock {
     slot_waiters: Vec<Waiter>,
 }
 
-/// A row in the table of a shared lock.
-pub(crate) struct SharedCaller<'a> {
-    /// `working`, `waiting` or `queued`.
-    pub(crate) state: &'static str,
-    /// The side, with the number of the slot if the caller has one.
-    pub(crate) side: String,
-    /// The time since the grant, or since the caller joined the queue.
-    pub(crate) age_ms: u64,
-    pub(crate) grant: Option<&'a LiveGrant>,
-    pub(crate) holder: &'a Holder,
-}
-
 impl SharedLock {
     /// Returns `None` if no shared lock of this name is in use, or if the caller may not read it.
-    pub(crate) async fn read(
+    pub(super) async fn read(
         client: &Client,
         identity: Option<&CallerIdentity>,
         name: &ResourceName,
@@ -52,6 +41,7 @@ impl SharedLock {
             return Ok(None);
         }
         Ok(Some(Self {
+            name: name.clone(),
             grants,
             exclusive,
             slot_waiters: slot_waiters(client, &names).await?,
@@ -74,32 +64,16 @@ impl SharedLock {
         exclusive.map(|it| (Side::Exclusive, it)).chain(shared)
     }
 
-    /// The callers with a grant, and then the queued ones.
-    pub(crate) fn callers(&self) -> impl Iterator<Item = SharedCaller<'_>> {
-        let now = self.exclusive.now_unix_ms;
-        let granted = self.grants().map(move |(side, grant)| {
-            let slot = grant.resource.as_str().rsplit('/').next();
-            SharedCaller {
-                state: match self.is_waiting(grant) {
-                    true => "waiting",
-                    false => "working",
-                },
-                side: match side {
-                    Side::Shared => format!("shared/{}", slot.unwrap_or_default()),
-                    Side::Exclusive => side.as_str().to_owned(),
-                },
-                age_ms: now.saturating_sub(grant.granted_at_unix_ms),
-                grant: Some(grant),
-                holder: &grant.holder,
-            }
-        });
-        granted.chain(self.queued().map(move |(side, waiter)| SharedCaller {
-            state: "queued",
-            side: side.as_str().to_owned(),
-            age_ms: now.saturating_sub(waiter.queued_at_unix_ms),
-            grant: None,
-            holder: &waiter.holder,
-        }))
+    pub(super) fn table(&self) -> CallerTable<'_> {
+        let (name, now) = (&self.name, self.exclusive.now_unix_ms);
+        let granted = self
+            .grants()
+            .map(|(_, grant)| CallerRow::granted(name, grant, self.is_waiting(grant), now));
+        let queued = self
+            .queued()
+            .map(|(side, waiter)| CallerRow::queued(side.as_str(), waiter, now));
+        let (kind, rows) = (Kind::SharedLock, granted.chain(queued).collect());
+        CallerTable { kind, name, rows }
     }
 
     /// Prefers the newest grant, which probably ends last.
@@ -110,7 +84,7 @@ impl SharedLock {
 }
 
 /// Returns whether `grant` belongs to a shared lock, and one of `others` is ahead of it on the other side.
-pub(crate) fn waits_for_other_side<'a>(
+pub(super) fn waits_for_other_side<'a>(
     grant: &LiveGrant,
     others: impl Iterator<Item = &'a LiveGrant>,
 ) -> bool {

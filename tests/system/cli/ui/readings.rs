@@ -42,9 +42,9 @@ async fn locks_come_with_their_queues_holders_and_events() {
     assert_eq!(list["locks"][0]["grant"]["token"], second);
 
     let lock = ui.data("/api/lock?resource=jobs/b", |_| true).await;
-    assert_eq!(column(&lock["waiters"], "holder"), json!(["x"]));
+    assert_eq!(column(&lock["lock"]["waiters"], "holder"), json!(["x"]));
     let other = ui.data("/api/lock?resource=other+%26%3D%2B", |_| true);
-    assert_eq!(other.await["grant"]["holder"], "observer");
+    assert_eq!(other.await["lock"]["grant"]["holder"], "observer");
 
     let history = ui.data("/api/history?resource=jobs/c", |_| true).await;
     assert_eq!(column(&history["grants"], "token"), json!([second, first]));
@@ -128,7 +128,7 @@ async fn a_large_token_keeps_all_its_digits() {
     let list = ui.data("/api/locks", |_| true).await;
     assert_eq!(list["locks"][0]["grant"]["token"], "9007199254740993");
     let lock = ui.data("/api/lock?resource=job", |_| true).await;
-    assert_eq!(lock["grant"]["token"], "9007199254740993");
+    assert_eq!(lock["lock"]["grant"]["token"], "9007199254740993");
 }
 
 #[tokio::test]

@@ -32,7 +32,7 @@ export function showBanner(cluster, locks, caller, isPaused) {
   update(byId("pause"), isPaused ? "Resume" : "Pause");
 
   const state = known && !cluster.stale ? verdict(known) : null;
-  const alarm = state && state.level !== "good" ? state.title : warning && "Not live";
+  const alarm = isPaused ? "Paused" : state && state.level !== "good" ? state.title : warning && "Not live";
   document.title = [alarm, known && visible(known.issuer), "fencepost"].filter(Boolean).join(" · ");
 }
 

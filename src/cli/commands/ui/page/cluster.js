@@ -49,7 +49,7 @@ export function showCluster(reading) {
     { class: "summary" },
     h("h2", { class: `verdict ${level}` }, h("span", { class: `dot ${level}` }), title, age),
     h("p", {}, detail),
-    h("dl", {}, figure("Held", cluster.leases), figure("Waiting", cluster.waiters), figure("Term", cluster.term)),
+    h("dl", {}, figure("Leases", cluster.leases), figure("Queued", cluster.waiters), figure("Term", cluster.term)),
   );
   const members = table(
     "members",

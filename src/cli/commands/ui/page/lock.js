@@ -1,52 +1,76 @@
 // The panel with one lock: its holder, its semaphore or shared lock, its queue and its recent holders.
 
+/** @import { View } from "./address.js" */
 /** @import { Child } from "./dom.js" */
-/** @import { Grant, GrantRecord, History, LockDetails, Reading, Semaphore, SharedLock } from "./types.js" */
+/** @import { CallerRow, CallerTable, Grant, GrantRecord, History, LockDetails } from "./types.js" */
+/** @import { QueuedLock, Reading, Revocation } from "./types.js" */
 
+import { href } from "./address.js";
 import { byId, h, update } from "./dom.js";
 import { count, dateAndTime, duration, number, time, visible } from "./format.js";
-import { attribution, markStale, name, noData, stageTag, table, timeLeft } from "./parts.js";
+import { markStale, name, noData, placeholder, table, timeLeft } from "./parts.js";
 
 /** The number of classes `holder-N` in style.css. */
 const COLORS = 6;
 
 const DAY_MS = 86_400_000;
 
+const STATE_CLASSES = { working: "tag accent", finished: "tag", waiting: "tag warn", queued: "tag warn" };
+
 /**
- * @param {string} resource empty if no lock is open
+ * @param {View} view
  * @param {Reading<LockDetails>} reading
  * @param {Reading<History>} history
  */
-export function showLock(resource, reading, history) {
+export function showLock(view, reading, history) {
   const panel = byId("lock");
-  panel.hidden = resource === "";
-  const lock = reading.data;
-  update(byId("lock-title"), name(resource));
+  panel.hidden = view.lock === "";
+  const details = reading.data;
+  update(byId("lock-title"), name(view.lock));
   update(byId("lock-note"), markStale(panel, reading));
-  const parts = lock ? describe(lock, history) : [noData(reading)];
+  const parts = details ? describe(details, history, view) : [noData(reading)];
   update(byId("lock-body"), ...parts);
 }
 
-/**
- * @param {LockDetails} lock
- * @param {Reading<History>} history
- * @returns {Child[]}
- */
-function describe(lock, history) {
-  const parts = [lock.shared_lock && sharedLock(lock.shared_lock), lock.semaphore && semaphore(lock.semaphore)];
-  // The ordinary lock with the name of a busy semaphore or shared lock would only look free.
-  if (!lock.grant && lock.queue === 0 && parts.some(Boolean)) {
-    return [...parts, Boolean(history.data?.grants.length) && holders(history, lock)];
-  }
-  return [holder(lock), ...parts, queue(lock), holders(history, lock)];
+/** Brings the panel into view. If it is above the list, it takes the focus, which would otherwise be out of sight. */
+export function revealLock() {
+  const panel = byId("lock");
+  const isAbove = panel.offsetTop < byId("locks").offsetTop;
+  if (isAbove) byId("lock-title").focus({ preventScroll: true });
+  panel.scrollIntoView({ block: isAbove ? "start" : "nearest" });
 }
 
 /**
- * @param {LockDetails} lock
+ * @param {LockDetails} details
+ * @param {Reading<History>} history
+ * @param {View} view
+ * @returns {Child[]}
+ */
+function describe({ lock, tables, notes }, history, view) {
+  const parts = [
+    ...tables.map((callers) => callerTable(callers, view)),
+    ...notes.map((note) => h("p", { class: "unreadable" }, visible(note))),
+  ];
+  if (!lock) return [tables.length === 0 && placeholder("The parts that you may read are not in use"), ...parts];
+  if (parts.length === 0) return [holder(lock), queue(lock), holders(history, lock)];
+  // Beside parts that are in use or unreadable, "free" and "empty" would mislead. A waiter appears only once.
+  const whole = tables.find((callers) => callers.name === lock.whole);
+  const isInTable = lock.waiters.every(({ holder }) => whole?.callers.some((caller) => caller.holder === holder));
+  return [
+    lock.grant && holder(lock),
+    ...parts,
+    !isInTable && queue(lock),
+    Boolean(history.data?.grants.length) && holders(history, lock),
+  ];
+}
+
+/**
+ * @param {QueuedLock} lock
  * @returns {Element}
  */
-function holder({ grant, is_waiting }) {
-  if (!grant) return h("dl", { class: "facts" }, ...fact("Holder", "None: the lock is free."));
+function holder({ grant, is_waiting, queue }) {
+  const none = queue > 0 ? "None: the lock is being handed over." : "None: the lock is free.";
+  if (!grant) return h("dl", { class: "facts" }, ...fact("Holder", none));
   const held = ` (${duration(grant.held_ms)})`;
   return h(
     "dl",
@@ -68,11 +92,26 @@ function holder({ grant, is_waiting }) {
  * @returns {Element[]}
  */
 function stage({ revocation, finished }) {
-  if (revocation) {
-    const pending = "The revocation is pending until the holder releases the lock, or its lease ends. ";
-    return fact("State", pending, attribution(revocation));
-  }
+  if (revocation) return fact("State", describePending(revocation));
   return finished ? fact("State", "The work has finished. Only a minimum hold remains.") : [];
+}
+
+/**
+ * @param {Revocation} revocation
+ * @returns {string}
+ */
+function describePending(revocation) {
+  return `The revocation is pending until the holder releases the lock, or its lease ends. ${attribution(revocation)}`;
+}
+
+/**
+ * Says who has revoked a grant, and why. It is empty if neither is known.
+ * @param {Revocation} revocation
+ * @returns {string}
+ */
+function attribution({ operator, reason }) {
+  const parts = [operator && `Revoked by ${operator}.`, reason && `Reason: ${reason}`];
+  return visible(parts.filter(Boolean).join(" "));
 }
 
 /**
@@ -95,61 +134,64 @@ function part(title, note, ...content) {
 }
 
 /**
- * @param {SharedLock} lock
+ * @param {CallerTable} whole
+ * @param {View} view
  * @returns {Element}
  */
-function sharedLock(lock) {
-  const rows = lock.callers.map((caller) =>
-    h(
-      "tr",
-      { "data-key": `${caller.side} ${caller.holder}` },
-      h("td", {}, h("span", { class: caller.state === "working" ? "tag accent" : "tag warn" }, caller.state)),
-      h("td", { class: "quiet" }, caller.side),
-      h("td", {}, ...stageTag(caller.grant), name(caller.holder)),
-      h("td", { class: "right" }, duration(caller.age_ms)),
-    ),
-  );
+function callerTable(whole, view) {
+  const [title, partTitle] = whole.kind === "semaphore" ? ["Semaphore", "Part"] : ["Shared lock", "Side"];
   /** @type {[string, string][]} */
   const columns = [
-    ["State", "from"],
-    ["Side", "ended"],
+    ["State", "state"],
+    [partTitle, "part"],
     ["Caller", ""],
     ["Age", "span right"],
   ];
-  const note =
-    rows.length < lock.count ? `the first ${rows.length} of ${number(lock.count)}` : count(lock.count, "caller");
-  return part("Shared lock", note, table("shared", columns, rows));
+  const isCut = whole.callers.length < whole.holders + whole.waiters;
+  const note = h(
+    "span",
+    {},
+    whole.name !== view.lock && h("span", {}, link(whole.name, view, name(whole.name)), ": "),
+    `${count(whole.holders, "holder")}, ${count(whole.waiters, "waiter")}`,
+    isCut && `; the first ${whole.callers.length}`,
+  );
+  const rows = whole.callers.flatMap((caller) => callerRows(caller, view));
+  return part(title, note, table("parts", columns, rows));
 }
 
 /**
- * @param {Semaphore} semaphore
+ * @param {CallerRow} caller
+ * @param {View} view
+ * @returns {Element[]}
+ */
+function callerRows({ state, part, holder, age_ms, resource, revocation }, view) {
+  const isOpen = resource === view.lock;
+  const row = h(
+    "tr",
+    { "data-key": `${part} ${holder}` },
+    h("td", {}, h("span", { class: STATE_CLASSES[state] }, state)),
+    h("td", { class: "quiet" }, resource === null || isOpen ? part : link(resource, view, part)),
+    h("td", {}, name(holder)),
+    h("td", { class: "right" }, duration(age_ms)),
+  );
+  // The facts at the top have the revocation of the open resource.
+  if (!revocation || isOpen) return [row];
+  const reason = h("td", { colspan: 4 }, describePending(revocation));
+  return [row, h("tr", { class: "remark", "data-key": `${part} ${holder} reason` }, reason)];
+}
+
+/**
+ * @param {string} resource
+ * @param {View} view
+ * @param {Child} text
  * @returns {Element}
  */
-function semaphore({ slots, waiting }) {
-  const rows = slots.map(({ resource, grant }) =>
-    h(
-      "tr",
-      { "data-key": resource },
-      h("td", { class: "quiet" }, resource.slice(resource.lastIndexOf("/") + 1)),
-      h("td", {}, ...stageTag(grant), name(grant.holder)),
-      h("td", { class: "right" }, duration(grant.held_ms)),
-    ),
-  );
-  /** @type {[string, string][]} */
-  const columns = [
-    ["Slot", "from"],
-    ["Holder", ""],
-    ["Held for", "span right"],
-  ];
-  return part(
-    "Semaphore",
-    `${count(slots.length, "holder")}, ${count(waiting, "waiter")}`,
-    table("slots", columns, rows),
-  );
+function link(resource, view, text) {
+  return h("a", { href: href({ ...view, lock: resource }) }, text);
 }
 
 /**
- * @param {LockDetails} lock
+ * @param {QueuedLock} lock
  * @returns {Element}
  */
 function queue(lock) {
@@ -178,7 +220,7 @@ function queue(lock) {
 
 /**
  * @param {Reading<History>} reading
- * @param {LockDetails} lock
+ * @param {QueuedLock} lock
  * @returns {Element}
  */
 function holders(reading, lock) {
@@ -198,7 +240,7 @@ function holders(reading, lock) {
     ["Held for", "span right"],
     ["End", "ended right"],
   ];
-  const rows = history.grants.flatMap((grant) => grantRows(grant, history, color(grant), lock.is_waiting));
+  const rows = history.grants.flatMap((grant) => grantRows(grant, history, color(grant), lock));
   const age = reading.stale ? `, ${duration(reading.age_ms)} old` : "";
   return part("Holders", note + age, timeline(history, color), table("history", columns, rows));
 }
@@ -262,13 +304,12 @@ function heldFor(grant, history) {
  * @param {GrantRecord} grant
  * @param {History} history
  * @param {string} color
- * @param {boolean} isWaiting whether the holder of the live grant waits
+ * @param {QueuedLock} lock
  * @returns {Element[]}
  */
-function grantRows(grant, history, color, isWaiting) {
+function grantRows(grant, history, color, lock) {
   const from = `${dateAndTime(grant.from_unix_ms)}, token ${grant.token}`;
-  const live = isWaiting ? "waits" : "holds";
-  const how = grant.end?.how ?? (grant.pending_revocation ? "revoking" : live);
+  const how = grant.end?.how ?? liveState(grant, lock);
   const row = h(
     "tr",
     { "data-key": grant.token },
@@ -277,13 +318,26 @@ function grantRows(grant, history, color, isWaiting) {
       { class: "quiet from", title: from },
       grant.began_earlier ? "earlier" : moment(grant.from_unix_ms, history),
     ),
-    h("td", {}, h("span", { class: `swatch ${color}` }), name(grant.holder)),
+    h("td", {}, h("div", { class: "swatched" }, h("span", { class: `swatch ${color}` }), name(grant.holder))),
     h("td", { class: "right" }, heldFor(grant, history)),
     h("td", { class: `right kind ${how}`, title: grant.end && dateAndTime(grant.end.at_unix_ms) }, how),
   );
-  const revocation = grant.end ?? grant.pending_revocation;
-  const remark = revocation && attribution(revocation);
+  const remark = grant.end && attribution(grant.end);
   if (!remark) return [row];
   const reason = h("td", { colspan: 3 }, remark);
   return [row, h("tr", { class: "remark", "data-key": `${grant.token} reason` }, h("td"), reason)];
+}
+
+/**
+ * Returns the state of a grant that has no end in the history. The lock is read at another moment than its history, so
+ * it may have another grant.
+ * @param {GrantRecord} record
+ * @param {QueuedLock} lock
+ * @returns {string}
+ */
+function liveState({ token }, { grant, is_waiting }) {
+  if (grant?.token !== token) return "–";
+  if (grant.revocation) return "revoking";
+  if (grant.finished) return "finished";
+  return is_waiting ? "waits" : "holds";
 }

@@ -1,19 +1,20 @@
 // The panel with the list of locks.
 
 /** @import { View } from "./address.js" */
-/** @import { Caller, Lock, Locks, Reading } from "./types.js" */
+/** @import { Child } from "./dom.js" */
+/** @import { Caller, Grant, Lock, Locks, Reading } from "./types.js" */
 
 import { href } from "./address.js";
 import { byId, h, update } from "./dom.js";
-import { dateAndTime, duration, number } from "./format.js";
-import { lockLink, markStale, name, noData, placeholder, stageTag, table, timeLeft } from "./parts.js";
+import { count, dateAndTime, duration, number } from "./format.js";
+import { lockLink, markStale, name, noData, placeholder, table, timeLeft } from "./parts.js";
 
 /**
  * @param {Reading<Locks>} reading
  * @param {View} view
- * @param {number} page from 1
  */
-export function showLocks(reading, view, page) {
+export function showLocks(reading, view) {
+  const page = view.pages.length + 1;
   const list = reading.data;
   update(byId("locks-note"), markStale(byId("locks"), reading), list && describeCounts(list));
   update(byId("locks-body"), list ? lockTable(list, view, page) : noData(reading));
@@ -30,6 +31,23 @@ export function showLocks(reading, view, page) {
 }
 
 /**
+ * Returns what Enter opens after a search: the exact name, or the only match. The parts of a semaphore or a shared lock
+ * count as one match.
+ * @param {Reading<Locks>} reading the first page of the results
+ * @param {string} typed
+ * @returns {string | null}
+ */
+export function lockToOpen({ data: list, error }, typed) {
+  // The right to read a name does not include the list of all names that begin with it.
+  if (!list) return error?.kind === "denied" && !typed.endsWith("/") ? typed : null;
+  if (list.locks.some(({ resource, whole }) => typed === resource || typed === whole)) return typed;
+  const [first, ...others] = list.locks;
+  if (!first || list.counts.held > list.locks.length) return null;
+  if (others.length === 0) return first.resource;
+  return others.every(({ whole }) => whole === first.whole) ? first.whole : null;
+}
+
+/**
  * Offers what a caller with limited permissions may read.
  * @param {Caller | null} caller
  * @param {View} view
@@ -38,7 +56,7 @@ export function showLocks(reading, view, page) {
 export function showScopes(caller, view, prefix) {
   const links = (caller?.readable ?? []).map((scope) => {
     const isPrefix = scope.endsWith("/");
-    const target = isPrefix ? { ...view, prefix: scope } : { ...view, lock: scope };
+    const target = isPrefix ? { ...view, prefix: scope, pages: [] } : { ...view, lock: scope };
     const isCurrent = isPrefix ? prefix.startsWith(scope) : scope === view.lock;
     return h("a", { class: "tag", href: href(target), "aria-current": isCurrent && "true" }, name(scope));
   });
@@ -51,8 +69,8 @@ export function showScopes(caller, view, prefix) {
  * @returns {string}
  */
 function describeCounts({ counts }) {
-  const held = `${number(counts.held)}${counts.held_is_partial ? "+" : ""} held`;
-  return counts.contended > 0 ? `${held}, ${number(counts.contended)} with a queue` : held;
+  const leases = counts.held_is_partial ? `${number(counts.held)}+ leases` : count(counts.held, "lease");
+  return counts.contended > 0 ? `${leases}, ${number(counts.contended)} with a queue` : leases;
 }
 
 /**
@@ -88,7 +106,7 @@ function lockTable(list, view, page) {
     [
       ["Resource", ""],
       ["Holder", "holder"],
-      ["Waiting", "waiting right"],
+      ["Queued", "waiting right"],
       ["Held for", "held right optional"],
       ["Time left", "left right"],
     ],
@@ -103,8 +121,7 @@ function lockTable(list, view, page) {
  */
 function lockRow({ resource, grant, is_waiting, queue }, view) {
   const since = grant && `Since ${dateAndTime(grant.granted_at_unix_ms)}`;
-  const waits =
-    is_waiting && h("span", { class: "tag warn", title: "Waits for the other side of its shared lock" }, "waiting");
+  const waits = is_waiting && h("span", { class: "tag warn", title: "Does not work yet" }, "waiting");
   const holder = grant ? name(grant.holder) : "being handed over";
   return h(
     "tr",
@@ -115,4 +132,14 @@ function lockRow({ resource, grant, is_waiting, queue }, view) {
     h("td", { class: "right quiet optional", title: since }, grant ? duration(grant.held_ms) : "–"),
     h("td", { class: "right" }, grant && timeLeft(grant)),
   );
+}
+
+/**
+ * The label before the name of a holder that must stop, or has finished.
+ * @param {Grant | null} grant
+ * @returns {Child[]}
+ */
+function stageTag(grant) {
+  if (grant?.revocation) return [h("span", { class: "tag warn", title: "The revocation is pending" }, "revoking"), " "];
+  return grant?.finished ? [h("span", { class: "tag", title: "Only a minimum hold remains" }, "finished"), " "] : [];
 }

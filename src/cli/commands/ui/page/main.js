@@ -1,8 +1,9 @@
 // Connects the address, the sources of data and the panels.
 
+/** @import { View } from "./address.js" */
 /** @import { Caller, Cluster, Events, History, LockDetails, Locks, Usage } from "./types.js" */
 
-import { href, readAddress } from "./address.js";
+import { href, keepRefusedView, readAddress } from "./address.js";
 import { showBanner } from "./banner.js";
 import { showCallers } from "./callers.js";
 import { showCluster } from "./cluster.js";
@@ -10,21 +11,26 @@ import { byId, rowLinks } from "./dom.js";
 import { showEvents } from "./events.js";
 import { TIME_ZONE } from "./format.js";
 import { handleKey, keepOneTabStop } from "./keyboard.js";
-import { showLock } from "./lock.js";
-import { showLocks, showScopes } from "./locks.js";
+import { revealLock, showLock } from "./lock.js";
+import { lockToOpen, showLocks, showScopes } from "./locks.js";
 import { Source } from "./source.js";
 
 /** How long the search waits for the next key. */
 const TYPING_MS = 150;
 
+/** How often a paused page updates the age of its data. */
+const AGE_INTERVAL_MS = 1000;
+
 const search = /** @type {HTMLInputElement} */ (byId("search"));
 
 let view = readAddress();
-/** The tokens of the pages after the first, up to the one that is shown. @type {string[]} */
-let pageTokens = [];
 let isPaused = false;
 /** @type {number | undefined} */
 let typingTimer;
+/** Whether the newest entry of the history is a search that is still being typed. Further keys replace it. */
+let isTyping = false;
+/** Whether Enter waits for the results of the search. */
+let opensMatch = false;
 /** @type {Map<unknown, unknown[]>} */
 const shown = new Map();
 
@@ -81,21 +87,23 @@ function refresh() {
   caller.follow("api/caller", isRunning);
   usage.follow(caller.reading.data?.name ? "api/usage" : null, isRunning);
   const list = view.order === "oldest" ? "oldest" : "locks";
-  locks.follow(knowsCaller ? url(list, { prefix: prefix(), page: pageTokens.at(-1) ?? "" }) : null, isRunning);
+  locks.follow(knowsCaller ? url(list, { prefix: prefix(), page: view.pages.at(-1) ?? "" }) : null, isRunning);
   // Recent events can be many. They must not delay the list.
   const hasList = Boolean(locks.reading.data ?? locks.reading.error);
   events.follow(hasList ? url("events", { prefix: prefix() }) : null, isRunning);
   lock.follow(view.lock ? url("lock", { resource: view.lock }) : null, isRunning);
-  grants.follow(view.lock ? url("history", { resource: view.lock }) : null, isRunning);
+  grants.follow(lock.reading.data?.lock ? url("history", { resource: view.lock }) : null, isRunning);
 
+  show(keepRefusedView, view, cluster.reading.error?.kind === "secret");
   show(showBanner, cluster.reading, locks.reading, caller.reading.data, isPaused);
-  show(showCluster, cluster.reading);
-  show(showCallers, usage.reading, caller.reading.data);
+  show(showCluster, cluster.aged);
+  show(showCallers, usage.aged, caller.reading.data);
   show(showScopes, caller.reading.data, view, prefix());
-  show(showLocks, locks.reading, view, pageTokens.length + 1);
-  show(showLock, view.lock, lock.reading, grants.reading);
-  show(showEvents, events.reading, locks.reading.stale ? locks.reading : null, view, prefix());
+  show(showLocks, locks.aged, view);
+  show(showLock, view, lock.aged, grants.aged);
+  show(showEvents, events.aged, locks.reading.stale ? locks.aged : null, view, prefix());
   updateTabStops();
+  if (opensMatch && locks.hasAnswer) openMatch();
 }
 
 function updateTabStops() {
@@ -106,12 +114,10 @@ function updateTabStops() {
 /** Shows what the address asks for. */
 function navigate() {
   const before = view;
-  view = readAddress();
-  if (view.prefix !== before.prefix || view.order !== before.order) {
-    pageTokens = [];
-    byId("locks-body").scrollTop = 0;
-    if (search.value !== view.prefix) search.value = view.prefix;
-  }
+  view = readAddress(view);
+  isTyping = opensMatch = false;
+  if (href({ ...view, lock: "" }) !== href({ ...before, lock: "" })) byId("locks-body").scrollTop = 0;
+  if (view.prefix !== before.prefix && view.prefix !== search.value.trim()) search.value = view.prefix;
   if (view.lock !== before.lock) {
     lock.clear();
     grants.clear();
@@ -119,51 +125,81 @@ function navigate() {
   const wasInLock = byId("lock").contains(document.activeElement);
   refresh();
   if (view.lock === before.lock) return;
-  if (view.lock !== "") byId("lock").scrollIntoView({ block: "nearest" });
+  if (view.lock !== "") revealLock();
   else if (wasInLock) {
     const link = rowLinks(byId("locks")).find(({ hash }) => hash === href({ ...view, lock: before.lock }));
     (link ?? search).focus();
   }
 }
 
-/** @param {string} name the lock to show */
-function searchAndOpen(name) {
-  clearTimeout(typingTimer);
-  const target = href({ ...view, prefix: search.value, lock: name });
-  if (name === view.lock) history.replaceState(null, "", target);
+/**
+ * Changes the view, with a new entry in the history unless it `replaces` the present one.
+ * @param {Partial<View>} changes
+ */
+function go(changes, replaces = false) {
+  const target = href({ ...view, ...changes });
+  if (target === href(view)) return;
+  if (replaces) history.replaceState(null, "", target);
   else history.pushState(null, "", target);
   navigate();
+}
+
+function applySearch() {
+  clearTimeout(typingTimer);
+  const typed = search.value.trim();
+  if (typed === view.prefix) return;
+  go({ prefix: typed, pages: [] }, isTyping);
+  isTyping = true;
+}
+
+function openMatch() {
+  opensMatch = false;
+  const name = lockToOpen(locks.reading, view.prefix);
+  if (name === null) return;
+  go({ lock: name });
+  revealLock();
 }
 
 /** @param {MouseEvent} event */
 function turnPage({ target }) {
   if (!(target instanceof HTMLButtonElement)) return;
-  const next = locks.reading.data?.next;
-  if (target.id === "previous") pageTokens.pop();
-  else if (next && next !== pageTokens.at(-1)) pageTokens.push(next);
-  byId("locks-body").scrollTop = 0;
-  refresh();
+  const next = locks.hasAnswer && locks.reading.data?.next;
+  if (target.id === "previous") go({ pages: view.pages.slice(0, -1) });
+  else if (next) go({ pages: [...view.pages, next] });
 }
 
 search.value = view.prefix;
 search.addEventListener("input", () => {
   clearTimeout(typingTimer);
-  typingTimer = setTimeout(() => searchAndOpen(view.lock), TYPING_MS);
+  opensMatch = false;
+  typingTimer = setTimeout(applySearch, TYPING_MS);
+});
+search.addEventListener("blur", () => {
+  applySearch();
+  isTyping = false;
 });
 byId("search-form").addEventListener("submit", (event) => {
   event.preventDefault();
-  const name = search.value.trim();
-  searchAndOpen(name === "" || name.endsWith("/") ? view.lock : name);
+  applySearch();
+  go({ pages: [] });
+  isTyping = false;
+  opensMatch = view.prefix !== "";
+  refresh();
 });
-byId("close").addEventListener("click", () => searchAndOpen(""));
-byId("oldest").addEventListener("click", () => {
-  location.hash = href({ ...view, order: view.order === "oldest" ? "" : "oldest" });
+byId("close").addEventListener("click", () => go({ lock: "" }));
+byId("oldest").addEventListener("click", () => go({ order: view.order === "oldest" ? "" : "oldest", pages: [] }));
+// The link of the open lock does not change the address.
+document.addEventListener("click", ({ target }) => {
+  if (target instanceof Element && target.closest(".row-link[aria-current]")) revealLock();
 });
 byId("pages").addEventListener("click", turnPage);
 byId("pause").addEventListener("click", () => {
   isPaused = !isPaused;
   refresh();
 });
+setInterval(() => {
+  if (isPaused && !document.hidden) refresh();
+}, AGE_INTERVAL_MS);
 byId("zone").textContent = `Times are in ${TIME_ZONE}`;
 window.addEventListener("hashchange", navigate);
 document.addEventListener("visibilitychange", refresh);

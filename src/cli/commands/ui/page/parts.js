@@ -2,15 +2,15 @@
 
 /** @import { Child } from "./dom.js" */
 /** @import { View } from "./address.js" */
-/** @import { Grant, Reading, Revocation } from "./types.js" */
+/** @import { Grant, Reading } from "./types.js" */
 
 import { href } from "./address.js";
 import { h } from "./dom.js";
 import { duration, visible } from "./format.js";
 
 /**
- * A name from the cluster. A cell may cut it off, so the tooltip has all of it. Where it wraps, it does so between its
- * parts, each of which ends in a slash.
+ * A name from the cluster. It wraps between its parts, each of which ends in a slash. The table of the members and the
+ * headers cut it off instead, so the tooltip has all of it.
  * @param {string} text
  * @returns {Element}
  */
@@ -42,29 +42,6 @@ export function lockLink(resource, view) {
 export function table(kind, columns, rows) {
   const titles = columns.map(([title, style]) => h("th", { scope: "col", class: style }, title));
   return h("table", { class: kind }, h("thead", {}, h("tr", {}, ...titles)), h("tbody", {}, ...rows));
-}
-
-/**
- * Says who has revoked a grant, and why. It is empty if neither is known.
- * @param {Revocation} revocation
- * @returns {string}
- */
-export function attribution({ operator, reason }) {
-  const parts = [operator && `Revoked by ${operator}.`, reason && `Reason: ${reason}`];
-  return visible(parts.filter(Boolean).join(" "));
-}
-
-/**
- * The label before the name of a holder that must stop, or has finished.
- * @param {Grant | null} grant
- * @returns {Child[]}
- */
-export function stageTag(grant) {
-  if (grant?.revocation) {
-    const title = `The revocation is pending. ${attribution(grant.revocation)}`;
-    return [h("span", { class: "tag warn", title }, "revoking"), " "];
-  }
-  return grant?.finished ? [h("span", { class: "tag", title: "Only a minimum hold remains" }, "finished"), " "] : [];
 }
 
 /**

@@ -22,6 +22,8 @@ export class Source {
   #isRunning = false;
   /** Whether `reading` is still that of an earlier URL. */
   #isForeign = false;
+  /** Whether polling has stopped since `reading` arrived. */
+  #hasStopped = false;
   #receivedAt = 0;
   /** @type {AbortController | null} */
   #request = null;
@@ -50,15 +52,37 @@ export class Source {
     this.#url = url;
     this.#isRunning = isRunning;
     this.#isForeign ||= isNew;
+    this.#hasStopped ||= !isRunning;
     this.#request?.abort();
     clearTimeout(this.#timer);
     if (url === null) this.clear();
     else if (this.#isForeign || isRunning) void this.#poll(url);
   }
 
+  /**
+   * The reading as the panels show it. While nothing renews it, it is stale and grows older.
+   * @returns {Reading<T>}
+   */
+  get aged() {
+    return this.#hasStopped ? { ...this.reading, age_ms: this.#age(), stale: true } : this.reading;
+  }
+
+  /**
+   * Whether `reading` has data or an error, and is that of the present URL.
+   * @returns {boolean}
+   */
+  get hasAnswer() {
+    return !this.#isForeign && Boolean(this.reading.data ?? this.reading.error);
+  }
+
   /** Forgets the reading. Otherwise it stays until the next one arrives, so that a search does not flicker. */
   clear() {
     this.reading = { data: null, age_ms: 0, stale: false, error: null };
+  }
+
+  /** @returns {number} */
+  #age() {
+    return this.reading.age_ms + performance.now() - this.#receivedAt;
   }
 
   /** @param {string} url */
@@ -68,6 +92,7 @@ export class Source {
     if (request.signal.aborted) return;
     this.reading = reading;
     this.#isForeign = false;
+    this.#hasStopped = !this.#isRunning;
     this.#receivedAt = performance.now();
     const isLoading = !reading.data && !reading.error;
     if (this.#isRunning || (isLoading && !document.hidden)) {
@@ -96,8 +121,12 @@ export class Source {
       const kind = response.status === 401 ? "secret" : "invalid";
       return { data: null, age_ms: 0, stale: false, error: { kind, message: (await response.text()).trim() } };
     } catch {
-      const age_ms = this.reading.age_ms + performance.now() - this.#receivedAt;
-      return { data: this.#isForeign ? null : this.reading.data, age_ms, stale: true, error: DISCONNECTED };
+      return {
+        data: this.#isForeign ? null : this.reading.data,
+        age_ms: this.#age(),
+        stale: true,
+        error: DISCONNECTED,
+      };
     }
   }
 }

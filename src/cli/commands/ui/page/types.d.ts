@@ -90,8 +90,10 @@ export interface Revocation {
 export interface Lock {
   resource: string;
   grant: Grant | null;
-  /** The grant belongs to a shared lock, and its holder waits for the other side. */
+  /** The holder waits: for a slot of a semaphore, or for the other side of a shared lock. */
   is_waiting: boolean;
+  /** The name of the semaphore or the shared lock that this resource is a part of. */
+  whole: string | null;
   queue: number;
 }
 
@@ -102,33 +104,38 @@ export interface Locks {
   counts: { held: number; held_is_partial: boolean; contended: number };
 }
 
-export interface LockDetails extends Lock {
+export interface LockDetails {
+  /** Null if the caller may read only the parts of this name. */
+  lock: QueuedLock | null;
+  /** The semaphore and the shared lock of this name, and the one that it is a part of, if they are in use. */
+  tables: CallerTable[];
+  /** Sentences about what the caller may not read. */
+  notes: string[];
+}
+
+export interface QueuedLock extends Lock {
   /** The head of the queue. */
   waiters: Waiter[];
-  /** The semaphore of this name, if it is in use. */
-  semaphore: Semaphore | null;
-  /** The shared lock of this name, or the one that this resource belongs to, if it is in use. */
-  shared_lock: SharedLock | null;
 }
 
-export interface Semaphore {
-  slots: { resource: string; grant: Grant }[];
-  waiting: number;
+export interface CallerTable {
+  kind: "semaphore" | "shared lock";
+  name: string;
+  /** The first of all holders and waiters. */
+  callers: CallerRow[];
+  holders: number;
+  waiters: number;
 }
 
-export interface SharedLock {
-  /** The first of `count` callers. */
-  callers: SharedCaller[];
-  count: number;
-}
-
-export interface SharedCaller {
-  state: "working" | "waiting" | "queued";
-  side: string;
+export interface CallerRow {
+  state: "working" | "finished" | "waiting" | "queued";
+  /** Such as "slots/3" or "exclusive". */
+  part: string;
   holder: string;
   age_ms: number;
-  /** Null while it is queued. */
-  grant: Grant | null;
+  /** The resource of its grant. Null while it is queued. */
+  resource: string | null;
+  revocation: Revocation | null;
 }
 
 export interface Waiter {
@@ -153,7 +160,6 @@ export interface GrantRecord {
   /** The grant began before `from_unix_ms`, at an unknown time. */
   began_earlier: boolean;
   end: ({ at_unix_ms: number; how: string } & Revocation) | null;
-  pending_revocation: Revocation | null;
 }
 
 export interface Events {
