@@ -52,8 +52,8 @@ pub(crate) struct Args {
     #[arg(long, requires = "holder", overrides_with = "no_take_over")]
     take_over: bool,
 
-    /// Cancel an earlier --take-over; this is the default
-    #[arg(long)]
+    /// Cancels an earlier --take-over. Scripts written for 0.2.0 may pass it.
+    #[arg(long, hide = true)]
     no_take_over: bool,
 
     /// Lease duration, 100ms to 24h; the grant expires unless it is renewed within this time
