@@ -82,10 +82,6 @@ pub struct Introduction {
     /// Whether the leader may make this node a voter in the place of the member that had its address.
     #[prost(enumeration = "ReplaceMode", tag = "13")]
     pub replace_mode: i32,
-    /// Whether the node follows the rules for a member whose peer address changes. Always true: a leader of 0.1.10
-    /// refuses a change of address otherwise.
-    #[prost(bool, tag = "14")]
-    pub follows_address_changes: bool,
     /// The highest level of the replicated state whose commands the node can apply.
     #[prost(uint32, tag = "15")]
     pub level_max: u32,

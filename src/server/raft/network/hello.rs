@@ -163,8 +163,6 @@ pub(in crate::raft) fn introduction(local: &LocalNode) -> wire::Introduction {
     let replace_mode = local.replace().map(ReplaceSettings::mode);
     wire::Introduction {
         replace_mode: replace_mode.unwrap_or_default().into(),
-        // A leader of 0.1.10 refuses a change of address without this.
-        follows_address_changes: true,
         level_max: local.config().level_max.get(),
         protocol: wire::Protocol::Protocol2.into(),
         node_id: local.node_id(),
