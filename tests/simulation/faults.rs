@@ -24,7 +24,9 @@ pub(crate) enum Fault {
     KillMany,
     Restart,
     PauseNode,
-    /// Long enough for the nodes to notice, but with long timeouts too short for the leader to miss its quorum.
+    /// Any set of nodes, as when their host stalls. They may stop and resume at slightly different times.
+    PauseNodes,
+    /// Long enough for the nodes to notice, but too short for waiting calls to end.
     PauseAllNodes,
     /// As under a CPU limit, some nodes run for only a part of each 100 ms.
     LateNodes,
@@ -55,12 +57,13 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::Kill,
         Self::PowerOff,
         Self::KillMany,
         Self::Restart,
         Self::PauseNode,
+        Self::PauseNodes,
         Self::LateNodes,
         Self::PauseHolder,
         Self::HoldNode,
@@ -120,7 +123,7 @@ impl Nemesis {
     /// Faults that waiters survive, with the time to see their effects. Among other faults, an election mostly hides these.
     pub(crate) async fn disturb_waiters(self) {
         let scenario = &self.control.scenario;
-        // A pause that is longer than `election_max` costs the leader its quorum.
+        // With short timeouts, the leader would miss its quorum on the real clock, and restart the waiters' timeouts anyway.
         for (fault, is_useful) in [
             (Fault::RejectCalls, scenario.snapshot_entries <= 20),
             (Fault::PauseAllNodes, scenario.election_max().as_secs() >= 1),
@@ -184,6 +187,7 @@ impl Nemesis {
             Fault::KillMany => self.some_nodes(host, 80).map(Condition::Killed).collect(),
             Fault::Restart => vec![Condition::Stopped(host)],
             Fault::PauseNode => vec![Condition::Paused(host)],
+            Fault::PauseNodes => return self.pause_nodes(time).await,
             Fault::PauseHolder => vec![Condition::Paused(
                 *self.rng.pick(&self.control.holder_hosts()),
             )],
@@ -245,6 +249,21 @@ impl Nemesis {
         };
         let _imposed = self.control.impose(conditions);
         sleep(time).await;
+    }
+
+    async fn pause_nodes(mut self, time: Duration) {
+        let any = *self.rng.pick(&self.control.node_hosts());
+        let (share, spread) = (*self.rng.pick(&[50, 100]), *self.rng.pick(&[0, 30, 300]));
+        let pauses = self.some_nodes(any, share).map(|host| {
+            let (start, more) = (self.rng.millis(0, spread), self.rng.millis(0, spread));
+            let control = &self.control;
+            async move {
+                sleep(start).await;
+                let _imposed = control.impose([Condition::Paused(host)]);
+                sleep(time + more).await;
+            }
+        });
+        join_all(pauses).await;
     }
 
     async fn make_late(mut self, host: Host) {

@@ -43,11 +43,10 @@
 //!
 //! A *pause* is a time of over 500 ms between two ticks, and the node logs each one. Its cause is either a lack of CPU time
 //! or a *suspension*, in which no thread of the process runs, as after `SIGSTOP`. More CPU time would not help a suspended
-//! process, so [`suspensions`] tells the two apart. That affects only the warnings: it chooses the message for a pause, and
+//! process, so [`running`] tells the two apart. Here, that affects only the warnings: it chooses the message for a pause, and
 //! the first sample after a suspension counts as not overloaded. The late ticks count toward *delayed* and *overloaded* in
 //! either case.
 
-mod suspensions;
 mod ticks;
 
 use std::{
@@ -58,8 +57,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{clock, telemetry::Counter};
-use suspensions::Suspensions;
+use crate::{
+    clock::{self, running},
+    telemetry::Counter,
+};
 use ticks::{DELAY_MAX, DELAYS_MIN, LateTicks, OverloadSamples, PERIOD, TICK};
 
 /// Timers are rounded to milliseconds, so even an idle node has this delay.
@@ -114,7 +115,6 @@ impl OverloadDetector {
     /// Runs the timer, and takes a sample at the first tick after each [`PERIOD`]. The next period begins only then, so a
     /// pause of many seconds yields one sample.
     pub(crate) async fn measure(self, pauses: Counter) -> ! {
-        let suspensions = Suspensions::start();
         let (mut ticks, mut samples) = (LateTicks::default(), OverloadSamples::default());
         let mut gaps = clock::GapDetector::new(clock::now(), PAUSED_AFTER);
         let mut next_warning = clock::now();
@@ -129,10 +129,10 @@ impl OverloadDetector {
                 self.record_tick(&mut ticks, due, now);
                 if let Some(gap) = gaps.tick(now) {
                     pauses.inc();
-                    warn_of_pause(gap, suspensions.has_resumed(now - gap, now));
+                    warn_of_pause(gap, running::has_resumed_since(now - gap));
                 }
             }
-            let is_overloaded = self.is_overloaded(now) && !suspensions.has_resumed(start, now);
+            let is_overloaded = self.is_overloaded(now) && !running::has_resumed_since(start);
             let is_short = samples.record(is_overloaded);
             self.0.is_short_of_cpu.store(is_short, Ordering::Relaxed);
             if is_short && is_overloaded && now >= next_warning {

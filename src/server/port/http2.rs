@@ -1,12 +1,20 @@
 //! HTTP/2 connections: their settings, and a task with its own memory account for each stream.
 
-use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    pin::{Pin, pin},
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use hyper::{
-    Request, Response, body::Incoming, rt::Executor, server::conn::http2::Builder,
+    Request, Response,
+    body::Incoming,
+    rt::{Executor, Sleep, Timer},
+    server::conn::http2::Builder,
     service::service_fn,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use tokio::sync::Notify;
 
 use super::{
@@ -17,6 +25,7 @@ use super::{
     resets::{CountResets, ResetTable},
     stream::{self, StreamUsage},
 };
+use crate::clock::{self, running};
 
 /// HTTP/2 settings of a port.
 #[derive(Clone, Copy, Debug)]
@@ -120,7 +129,7 @@ impl Http2Settings {
     fn builder(&self, streams: StreamExecutor) -> Builder<StreamExecutor> {
         let mut builder = Builder::new(streams);
         builder
-            .timer(TokioTimer::new())
+            .timer(PingTimer)
             // gRPC has no use for it, and both ends would handle it in each call.
             .auto_date_header(false)
             .max_concurrent_streams(self.streams_max)
@@ -133,6 +142,22 @@ impl Http2Settings {
         builder
     }
 }
+
+/// Skips the suspensions of this process. It would otherwise close connections whose answers it has had no time to read, together
+/// with the calls that have arrived on them.
+struct PingTimer;
+
+impl Timer for PingTimer {
+    fn sleep(&self, time: Duration) -> Pin<Box<dyn Sleep>> {
+        Box::pin(running::sleep(time))
+    }
+
+    fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
+        self.sleep(deadline.saturating_duration_since(clock::now()))
+    }
+}
+
+impl Sleep for running::Sleep {}
 
 #[derive(Clone, Debug)]
 struct StreamExecutor {

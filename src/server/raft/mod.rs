@@ -43,6 +43,7 @@
 //! - A node validates entries, snapshots and terms when they arrive. It refuses invalid ones, logs an error and continues.
 //!   It stores only what it can apply.
 //! - A slow node is not dead. Each timeout fits what it waits for, the network or a disk (`base::timeouts`).
+//! - openraft's timers skip the suspensions of this process (`adapter::runtime`). All other times are on the real clock.
 //! - Raft waits for all readers of its metrics. So the order of a mutex and the metrics matters (`adapter::metrics`).
 //! - The clocks come from the configuration or from tokio, so that `tests/simulation` can run a cluster deterministically.
 //!

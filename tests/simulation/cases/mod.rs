@@ -14,6 +14,7 @@ mod moves;
 mod one_network;
 mod operator;
 mod outcomes;
+mod pauses;
 mod readiness;
 mod reads;
 mod refused_changes;

@@ -1,4 +1,4 @@
-//! Leases of dead holders end in time, however often the leader crashes.
+//! Leases of dead holders end in time, however often the leader crashes. A pause of all nodes causes no election.
 
 use std::time::{Duration, Instant};
 
@@ -51,4 +51,20 @@ async fn leader_crashes_do_not_restart_leases() {
         "the lease ended {delay:?} late after {crashes} crashes"
     );
     verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
+}
+
+/// The pause is longer than the leader's lease and the longest election timeout together.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pause_of_all_nodes_causes_no_election() {
+    let mut cluster = Cluster::start_patient().await;
+    let leader = cluster.wait_for_leader().await;
+    let term = cluster.status(leader).await.unwrap().term;
+    (1..=3).for_each(|node| cluster.process(node).pause_and_wait());
+    tokio::time::sleep(Duration::from_millis(3_200)).await;
+    (1..=3).for_each(|node| cluster.process(node).resume());
+    for node in 1..=3 {
+        let token = cluster.client(node).try_grant(RESOURCE, 1_000).await;
+        assert!(token.is_some(), "node {node}");
+        assert_eq!(cluster.status(node).await.unwrap().term, term);
+    }
 }

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     access::CallOrigin,
-    clock,
+    clock::{self, running},
     waits::{UNACKNOWLEDGED_RESPONSE_TIMEOUT, WaitHandle, WaitOutcome},
 };
 use forward::ForwardedCallError;
@@ -41,6 +41,10 @@ pub(super) use forward::forward_status;
 /// How long a call waits until a leader is known. After that, the caller should try another node, which may
 /// know one.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// How often a call looks for the leader just after a suspension of this process. The leader has probably not changed, and its
+/// next heartbeat is on its way.
+const RESUMED_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A call whose caller has the right to make it.
 #[derive(Clone, Copy, Debug)]
@@ -178,7 +182,11 @@ impl LeaderRouter {
                 .node
                 .failure_status(no_leader(hint, self.why_no_leader())));
         }
-        let next = (now + LEADER_CHECK_INTERVAL).min(leader_deadline);
+        let interval = match running::has_resumed_since(now - LEADER_CHECK_INTERVAL) {
+            true => RESUMED_CHECK_INTERVAL,
+            false => LEADER_CHECK_INTERVAL,
+        };
+        let next = (now + interval).min(leader_deadline);
         let mut leadership = self.node.raft().leadership();
         leadership.mark_unchanged();
         let changed = tokio::time::timeout_at(next.into(), leadership.changed()).await;

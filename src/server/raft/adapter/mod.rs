@@ -9,8 +9,8 @@
 //!
 //! The stored and sent bytes are ours. No type of openraft is serialized, so a new version of it changes no data directory.
 //!
-//! `openraft_config` has openraft's settings, with their reasons. `metrics` reads its state.
-//! `floor_gate` is here because the log is the first to see a leader's token floor.
+//! `openraft_config` has openraft's settings, with their reasons. `metrics` reads its state. `runtime` gives it a clock that
+//! skips suspensions. `floor_gate` is here because the log is the first to see a leader's token floor.
 //!
 //! Start with `log`. The public items exist only for openraft's conformance suite.
 
@@ -19,6 +19,7 @@ mod floor_gate;
 mod log;
 mod metrics;
 mod openraft_config;
+mod runtime;
 mod snapshot;
 pub(super) mod state_machine;
 mod triggers;

@@ -7,6 +7,7 @@ use fencepost_issuer::{LogId, Outcome};
 use openraft::{impls::leader_id_std::LeaderId, raft::responder::Responder, vote::RaftLeaderId};
 use tokio::sync::oneshot;
 
+use super::runtime::RaftRuntime;
 use crate::{limit::Permit, raft::NodeRecord};
 
 /// openraft's type configuration. Each term has one leader, as in the Raft paper, so the term of a token
@@ -26,7 +27,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type MembershipEdit = openraft::impls::ChangeMembers<u64, NodeRecord>;
     type Payload = openraft::EntryPayload<Proposal, RaftMembership>;
     type Entry = openraft::impls::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
-    type AsyncRuntime = openraft::impls::TokioRuntime;
+    type AsyncRuntime = RaftRuntime;
     type Responder<T>
         = ProposalResponder<T>
     where

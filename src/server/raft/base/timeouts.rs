@@ -17,6 +17,12 @@ impl Timing {
         format!("start all nodes with --election-min {min}ms --election-max {max}ms")
     }
 
+    /// How far a suspension of this process advances Raft's clock. That covers the stops of a CPU limit, and usually makes the next
+    /// heartbeat due. Most of the leader's lease and of a ping's timeout is left for the replies.
+    pub(in crate::raft) fn suspension_counted_max(&self) -> Duration {
+        (self.election_max / 3).min(Duration::from_millis(500))
+    }
+
     /// For a new connection: DNS, TCP, TLS and the first HTTP/2 frame take one round trip each. TCP repeats its first
     /// packet at growing intervals, so a longer timeout would delay the recovery from a partition.
     pub(in crate::raft) fn connect_timeout(&self) -> Duration {

@@ -8,7 +8,10 @@ use std::{
 };
 
 use super::{cluster_contact::ClusterContact, current_leader::CurrentLeader, record::Liveness};
-use crate::raft::{disk::Disk, identity::LocalNode};
+use crate::{
+    clock::running,
+    raft::{disk::Disk, identity::LocalNode},
+};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -115,6 +118,10 @@ pub(in crate::raft) async fn log_contact_changes(
             continue;
         }
         let now = local.now().into_std();
+        // The peers could not be heard during a suspension, and get one interval to answer.
+        if running::has_resumed_since(now - CHECK_INTERVAL) {
+            continue;
+        }
         let silences = liveness.silences();
         let members = silences.members.iter();
         let silent = members.map(|(id, silence)| (*id, *silence > liveness.contact_timeout()));

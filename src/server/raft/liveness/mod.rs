@@ -22,6 +22,8 @@
 //! | Do the clocks agree? (`compare_clocks`) | Replies to votes and heartbeats. | When they arrived. | `proposals::token_floor` |
 //! | How far away is a member? (`distances`) | Replies to Hello calls, which need no disk. | From request to reply. | `elections` |
 //!
+//! All ages are on the real clock, and not on Raft's: a node that was suspended has heard nothing during that time.
+//!
 //! The first row carries the safety of reads. A reply may be delayed for any time, so the time of its arrival says nothing
 //! about the present. It proves only that the follower accepted this leader at some moment after the request was sent.
 //!

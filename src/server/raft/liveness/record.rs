@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use openraft::{Instant as _, RaftMetrics};
+use openraft::RaftMetrics;
 use tokio::sync::watch;
 
 use super::{
@@ -134,7 +134,7 @@ impl Liveness {
     pub(in crate::raft) fn serving_contact(&self, now: Instant) -> ClusterContact {
         let quorum_silence = self.metrics.read(|metrics| {
             let last_ack = metrics.last_quorum_acked;
-            last_ack.map(|last_ack| last_ack.into_inner().elapsed())
+            last_ack.map(|last_ack| last_ack.into_inner().real_age())
         });
         if let Some(silence) = quorum_silence.flatten() {
             *lock(&self.quorum_heard_at) = now.checked_sub(silence);
@@ -157,7 +157,7 @@ impl Liveness {
                     return ClusterContact::InTouch;
                 }
                 let last_ack = metrics.last_quorum_acked;
-                let silence = last_ack.map(|last_ack| last_ack.into_inner().elapsed());
+                let silence = last_ack.map(|last_ack| last_ack.into_inner().real_age());
                 (silence, ClusterContact::NoQuorum)
             } else {
                 let heard_at = lock(&self.leader_heard_at).filter(|_| !is_stuck);
@@ -433,7 +433,7 @@ pub(in crate::raft) fn last_contact(
         return Some(Duration::ZERO);
     }
     let sent = (*heartbeats.get(&id)?)?.into_inner();
-    Some(sent.elapsed())
+    Some(sent.real_age())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

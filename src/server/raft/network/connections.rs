@@ -24,6 +24,9 @@ use crate::{
 
 /// HTTP/2 pings detect a connection that a partition has broken, so that it is replaced as soon as the
 /// partition heals. TCP's own timeouts grow to minutes.
+///
+/// Unlike the port, tonic times pings on the real clock. So after a long suspension, this node closes a connection whose ping was
+/// in flight. Its next call opens a new one, well within the leader's lease.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -13,6 +13,7 @@ use super::{
     status::why_no_part,
 };
 use crate::{
+    clock::running,
     raft::{
         AppliedMembership, AppliedSink, FatalError, Handlers, RaftConfig, StateView,
         adapter::{
@@ -43,6 +44,7 @@ impl RaftNode {
         handlers: Handlers,
     ) -> Result<Self, FatalError> {
         check_not_retired(&store, config.id_source())?;
+        running::start(config.timing.suspension_counted_max());
         let started = StartedRaft::new(config, store, sinks).await?;
         let groups = started.build_groups(handlers);
         started.spawn_monitors(&groups);

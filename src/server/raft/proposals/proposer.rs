@@ -66,7 +66,8 @@ impl Proposer {
     ) -> (Arc<Self>, impl Future<Output = ()>) {
         let limits = ProposalLimits::new(local.config().in_flight_max);
         let (queue, queued) = queue::channel();
-        let task = queue::run(raft.clone(), limits.clone(), queued);
+        let leader_lease = local.timing().election_max;
+        let task = queue::run(raft.clone(), limits.clone(), leader_lease, queued);
         let proposer = Self {
             raft,
             local,

@@ -3,11 +3,16 @@
 //! openraft appends a proposal as soon as it has it, and each append costs a sync, messages and wake-ups on every node. So
 //! a busy leader first lets some of its other tasks run, because these are mostly calls that propose more. No timer is
 //! involved: a node that has nothing else to do continues at once.
+//!
+//! After a suspension, the proposals wait until this node knows whether it still leads. A deposed leader would append all that
+//! has arrived meanwhile, and leave the outcomes unknown. This way, it refuses them, and they go to its successor.
 
-use openraft::alias::WriteResponderOf;
-use tokio::{sync::mpsc, task::coop::unconstrained};
+use std::time::Duration;
 
-use super::limits::ProposalLimits;
+use openraft::{Instant as _, alias::WriteResponderOf, async_runtime::watch::WatchReceiver as _};
+use tokio::{sync::mpsc, task::coop::unconstrained, time::sleep};
+
+use super::{limits::ProposalLimits, proposer::QUORUM_POLL_INTERVAL};
 use crate::raft::adapter::{Proposal, Raft, TypeConfig};
 
 /// The maximum number of queued proposals. Further ones wait until there is space.
@@ -38,10 +43,14 @@ pub(super) fn channel() -> (mpsc::Sender<QueuedProposal>, mpsc::Receiver<QueuedP
 pub(super) async fn run(
     raft: Raft,
     limits: ProposalLimits,
+    leader_lease: Duration,
     mut queue: mpsc::Receiver<QueuedProposal>,
 ) {
     let mut batch = Vec::new();
     while next_batch(&mut queue, &mut batch, || limits.in_flight()).await {
+        while has_lease_only_on_rafts_clock(&raft, leader_lease) {
+            sleep(QUORUM_POLL_INTERVAL).await;
+        }
         // openraft merges the writes that it finds in its own queue. tokio would interrupt this task after 128 of them.
         for queued in batch.drain(..) {
             let write = raft.write(queued.proposal).responder(queued.responder);
@@ -51,6 +60,17 @@ pub(super) async fn run(
             }
         }
     }
+}
+
+/// Whether this leader's lease has ended during a suspension. That lasts until a quorum answers, a later term is known, or the
+/// lease ends on Raft's clock too.
+fn has_lease_only_on_rafts_clock(raft: &Raft, lease: Duration) -> bool {
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let acked_at = metrics.last_quorum_acked.map(|at| at.into_inner());
+    acked_at.is_some_and(|at| at.real_age() >= lease && at.elapsed() < lease)
+        // A single voter needs no answers.
+        && metrics.membership_config.voter_ids().count() > 1
 }
 
 /// Fills the empty `batch`, in the order of the queue. Returns `false` if the queue is closed.

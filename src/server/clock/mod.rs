@@ -2,7 +2,9 @@
 //!
 //! All other code takes the time as an argument. Deadlines use the monotonic clock, so that setting
 //! the wall clock does not change them. The wall clock is used for display, and decides
-//! where the tokens of a new leader start.
+//! where the tokens of a new leader start. Raft's timers use a third clock, `running`.
+
+pub(crate) mod running;
 
 use std::time::{Duration, Instant, SystemTime};
 
