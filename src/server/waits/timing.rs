@@ -1,7 +1,7 @@
 //! The times that decide whether a waiter keeps its position. The compiler checks their relations.
 //!
 //! The clients depend on these times. They probe the node of a waiting call, and must leave a silent one before
-//! [`DETACHED_AFTER`] has passed (rule 7 of `clients/SPECIFICATION.md`):
+//! [`DETACHED_AFTER`] has passed (§probe of `clients/SPECIFICATION.md`):
 //!
 //! | client | pause before a probe | timeout of the probe |
 //! |---|---|---|
@@ -44,7 +44,7 @@ pub(super) const RECALL_REPORTED_FOR: Duration = RECALL_PAUSE_MAX
     .saturating_sub(DETACHED_AFTER);
 
 /// A younger call is not recalled: it shows that its process runs. Without this limit, very short leases could keep all
-/// callers retrying. The clients know this time (rule 6).
+/// callers retrying. The clients know this time (§request).
 pub(super) const RECALL_AGE_MIN: Duration = Duration::from_secs(1);
 
 /// The same for a call that repeats its request with a higher attempt.
