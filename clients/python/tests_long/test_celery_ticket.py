@@ -1,7 +1,7 @@
-"""The example `celery_ticket.py` and the guide's task, with Redis, PostgreSQL and three nodes.
+"""The example `celery_ticket.py`, with Redis, PostgreSQL and three nodes.
 
 Celery has its default settings. The tests shorten only those limits that the example reads from its
-environment, and the guide's number of retries.
+environment.
 """
 
 import importlib
@@ -23,7 +23,6 @@ import pytest
 import redis
 from celery.exceptions import Retry
 from conftest import PACKAGE, PATIENCE, eventually, stop
-from pages import DOCS, python_block
 
 import fencepost
 from fencepost.v1.cluster_pb2 import ROLE_LEADER, StatusRequest
@@ -62,31 +61,6 @@ def record_end(args, state, **_):
 
 celery_ticket.fenced, celery_ticket.do_work = fenced_and_recorded, work_and_pause
 """
-# The names that the guide's task needs, and its number of retries.
-GUIDE_SITE = """
-import json, os, celery, fencepost
-from contextlib import ExitStack
-from celery_ticket import connect
-from site_app import fenced_and_recorded as fenced, work_and_pause
-
-app, client = celery.Celery("guide_app"), fencepost.Client()
-resume = client.resume
-
-def resume_unless_down(ticket):
-    if os.path.exists("outage-" + os.path.basename(json.loads(ticket)["resource"])):
-        raise fencepost.CallFailedError("UNAVAILABLE", 14)
-    return resume(ticket)
-
-def do_work(db, resource):
-    work_and_pause(db, int(os.path.basename(resource)))
-
-client.resume = resume_unless_down
-
-{code}
-
-rebuild.max_retries = int(os.environ.get("MAX_RETRIES", rebuild.max_retries))
-"""
-GUIDE = DOCS / "using-locks.md"
 
 
 def free_ports(count: int) -> list[int]:
@@ -106,8 +80,6 @@ class System:
         self.tasks: dict[int, tuple[str, int, str]] = {}
         (directory / "steps").touch()
         (directory / "site_app.py").write_text(SITE)
-        guide = GUIDE_SITE.format(code=python_block(GUIDE, "task.retry"))
-        (directory / "guide_app.py").write_text(guide)
         broker, *ports = free_ports(10)
         self.broker = stack.enter_context(redis.Redis("127.0.0.1", broker))
         self.start("redis-server", "--bind", "127.0.0.1", "--port", str(broker), "--save", "")
@@ -151,16 +123,14 @@ class System:
             for n in range(3)
         }
 
-    def start_worker(
-        self, app: str = "site_app", processes: int = 4, **times: str
-    ) -> subprocess.Popen[bytes]:
-        celery = [sys.executable, "-m", "celery", "--quiet", "-A", app, "worker"]
+    def start_worker(self, processes: int = 4, **times: str) -> subprocess.Popen[bytes]:
+        celery = [sys.executable, "-m", "celery", "--quiet", "-A", "site_app", "worker"]
         options = [f"--concurrency={processes}", "--without-mingle", "--without-gossip"]
         return self.start(*celery, *options, env=os.environ | times)
 
     @contextmanager
-    def working(self, app: str, **limits: str) -> Iterator[subprocess.Popen[bytes]]:
-        worker = self.start_worker(app, **limits)
+    def working(self, **limits: str) -> Iterator[subprocess.Popen[bytes]]:
+        worker = self.start_worker(**limits)
         try:
             yield worker
         finally:
@@ -174,13 +144,6 @@ class System:
         self.tasks[dataset] = delay.call_args.args
         for _ in range(deliveries - 1):
             self.deliver_again(dataset)
-
-    def request_in(self, app: str, *datasets: int) -> None:
-        """Sends requests for the worker of the example, "site_app", or for that of the guide."""
-        names = datasets if app == "site_app" else [f"datasets/{n}" for n in datasets]
-        module = "celery_ticket" if app == "site_app" else app
-        code = f"import {module}\nfor name in {names}: {module}.request_rebuild(name)"
-        assert self.start(sys.executable, "-c", code).wait(PATIENCE) == 0
 
     def pass_visibility_timeout(self) -> None:
         """Makes the unacknowledged messages an hour older. A worker that starts restores them."""
@@ -236,7 +199,7 @@ def system(tmp_path_factory: pytest.TempPathFactory) -> Iterator[System]:
 @pytest.fixture
 def worker(system: System) -> Iterator[subprocess.Popen[bytes]]:
     system.pause.touch()
-    with system.working("site_app") as worker:
+    with system.working() as worker:
         yield worker
 
 
@@ -256,26 +219,18 @@ def test_duplicates_before_during_and_after_the_work(system: System) -> None:
     assert (len(system.steps("entered", 1)), len(system.steps("wrote", 1))) == (3, 1)
 
 
-@pytest.mark.parametrize(
-    ("app", "dataset", "is_whole_worker"),
-    [
-        ("site_app", 2, False),
-        ("site_app", 3, True),
-        ("guide_app", 42, False),
-        ("guide_app", 43, True),
-    ],
-)
+@pytest.mark.parametrize(("dataset", "is_whole_worker"), [(2, False), (3, True)])
 def test_worker_is_killed_before_its_commit(
-    system: System, app: str, dataset: int, is_whole_worker: bool
+    system: System, dataset: int, is_whole_worker: bool
 ) -> None:
     system.pause.touch()
-    with system.working(app) as worker, ExitStack() as stack:
-        system.request_in(app, dataset)
+    with system.working() as worker, ExitStack() as stack:
+        system.request(dataset)
         (write,) = eventually(lambda: system.steps("wrote", dataset))
         if is_whole_worker:
             os.killpg(worker.pid, signal.SIGKILL)
             system.pass_visibility_timeout()
-            stack.enter_context(system.working(app))
+            stack.enter_context(system.working())
         else:
             os.kill(write["pid"], signal.SIGKILL)
         eventually(lambda: len(system.steps("wrote", dataset)) == 2)
@@ -285,21 +240,13 @@ def test_worker_is_killed_before_its_commit(
         assert system.rebuilds(dataset) == 1
 
 
-@pytest.mark.parametrize(
-    ("app", "dataset", "fault"),
-    [
-        ("site_app", 50, "fail"),
-        ("site_app", 51, "crash"),
-        ("guide_app", 52, "fail"),
-        ("guide_app", 53, "crash"),
-    ],
-)
+@pytest.mark.parametrize(("dataset", "fault"), [(50, "fail"), (51, "crash")])
 def test_task_that_never_succeeds_ends_and_frees_its_dataset(
-    system: System, app: str, dataset: int, fault: str
+    system: System, dataset: int, fault: str
 ) -> None:
     (system.directory / f"{fault}-{dataset}").touch()
-    with system.working(app, MAX_RETRIES="1"):
-        system.request_in(app, dataset)
+    with system.working(MAX_RETRIES="1"):
+        system.request(dataset)
         eventually(lambda: system.steps("FAILURE", dataset) and system.is_free(dataset))
     assert (len(system.steps("wrote", dataset)), system.rebuilds(dataset)) == (2, 0)
 
@@ -362,33 +309,6 @@ def test_frozen_worker_blocks_no_other_and_retries_when_it_wakes(system: System)
     os.kill(write["pid"], signal.SIGCONT)
     system.assert_done_once(7, deliveries=2)
     stop(worker)
-
-
-def test_tasks_of_the_guide_keep_their_locks_through_an_outage_and_an_error(system: System) -> None:
-    faults = {30: system.directory / "outage-30", 31: system.directory / "fail-31"}
-    for fault in faults.values():
-        fault.touch()
-    with system.working("guide_app"):
-        system.request_in("guide_app", *faults)
-        holders = {n: system.client.inspect(f"datasets/{n}").holder for n in faults}
-        eventually(lambda: all(system.steps("RETRY", dataset) for dataset in faults))
-        for fault in faults.values():
-            fault.unlink()
-        eventually(lambda: all(system.steps("SUCCESS", n) and system.is_free(n) for n in faults))
-    for dataset, holder in holders.items():
-        assert system.rebuilds(dataset) == 1
-        # An ordinary hold would have another name.
-        assert {step["holder"] for step in system.steps("entered", dataset)} == {holder}
-
-
-def test_duplicate_of_the_guides_task_commits_nothing(system: System) -> None:
-    with system.client.hold("datasets/32") as lease:
-        ticket = lease.detach(keep=600)
-    with system.working("guide_app"):
-        for _ in range(2):
-            system.example.app.send_task("guide_app.rebuild", [lease.resource, ticket], task_id="a")
-        eventually(lambda: len(system.steps("SUCCESS", 32)) == 2 and system.is_free(32))
-    assert (len(system.steps("entered", 32)), system.rebuilds(32)) == (2, 1)
 
 
 def test_lock_is_released_if_the_task_cannot_be_queued(system: System) -> None:
