@@ -14,8 +14,8 @@
 //! the whole process has not run. Each gap advances the clock by at most a limit. All readers apply that rule, so it does
 //! not matter whether a task or the thread wakes up first.
 //!
-//! A CPU limit also stops the whole process, usually for less than 100 ms at a time. Such gaps count in full, or a busy
-//! follower would be slow to replace a dead leader.
+//! A CPU limit also stops the whole process. Those stops must count in full, or a busy follower would be slow to replace a dead
+//! leader. They usually last less than 100 ms, which is below the limit. A small quota causes longer ones, but these repeat.
 
 use std::{
     pin::Pin,
@@ -32,9 +32,12 @@ const READINGS_PER_LIMIT: u32 = 5;
 /// The longest time between two readings of the thread.
 const READING_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-/// [`has_resumed_since`] reports only longer gaps. This leaves a margin for a CPU limit: a process that overruns a small quota is
-/// stopped for several of the kernel's periods of 100 ms.
+/// A longer gap is always a suspension. This leaves a margin for a CPU limit: a process that overruns a small quota is stopped for
+/// several of the kernel's periods of 100 ms.
 const CERTAIN_SUSPENSION: Duration = Duration::from_millis(400);
+
+/// A shorter gap is no suspension if it begins within this time after another one that was above the limit.
+const REPEATED_WITHIN: Duration = Duration::from_secs(1);
 
 /// What both clocks showed at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +56,15 @@ pub(crate) fn has_resumed_since(since: std::time::Instant) -> bool {
     with_clock(|clock| {
         clock.read(real_now());
         clock.resumed_at > Some(since.into())
+    })
+}
+
+/// Whether such a suspension has ended a moment ago. Other nodes and the disk may have had no time to answer since.
+pub(crate) fn has_just_resumed() -> bool {
+    with_clock(|clock| {
+        let now = clock.read(real_now()).real;
+        let until = clock.resumed_at.zip(clock.gap_max);
+        until.is_some_and(|(at, gap_max)| now < at + gap_max)
     })
 }
 
@@ -139,6 +151,8 @@ struct RunningClock {
     last_read_at: Option<Instant>,
     /// The real time less the running time.
     skipped: Duration,
+    /// The end of the last gap above `gap_max`.
+    continued_at: Option<Instant>,
     /// The end of the last gap above [`CERTAIN_SUSPENSION`].
     resumed_at: Option<Instant>,
 }
@@ -147,7 +161,13 @@ impl RunningClock {
     fn read(&mut self, real: Instant) -> Reading {
         if let (Some(gap_max), Some(last)) = (self.gap_max, self.last_read_at.replace(real)) {
             let gap = real.saturating_duration_since(last);
-            self.skipped += gap.saturating_sub(gap_max);
+            if gap > gap_max {
+                let previous = self.continued_at.replace(real);
+                let is_repeated = previous.is_some_and(|at| last < at + REPEATED_WITHIN);
+                if gap > CERTAIN_SUSPENSION || !is_repeated {
+                    self.skipped += gap.saturating_sub(gap_max);
+                }
+            }
             if gap > CERTAIN_SUSPENSION {
                 self.resumed_at = Some(real);
             }
@@ -224,6 +244,19 @@ mod tests {
     fn the_stops_of_a_cpu_limit_count_in_full() {
         let real = [20, 115, 135, 235, 255, 375];
         assert_eq!(running_times(Some(120), &real), real.map(u128::from));
+    }
+
+    #[test]
+    fn longer_stops_count_in_full_while_they_repeat_unless_they_are_certain_suspensions() {
+        let running = running_times(Some(120), &[300, 310, 600, 610, 900, 2_900]);
+        assert_eq!(running, [120, 130, 420, 430, 720, 840]);
+        let quiet_second = (400..=1_300).step_by(100);
+        let real: Vec<_> = [300]
+            .into_iter()
+            .chain(quiet_second)
+            .chain([1_600])
+            .collect();
+        assert_eq!(running_times(Some(120), &real).last(), Some(&1_240));
     }
 
     #[test]

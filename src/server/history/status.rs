@@ -62,8 +62,11 @@ impl History {
         self.update(|status| status.applied = self.state().applied);
     }
 
-    /// Updates whether this node has contact with its cluster.
+    /// Updates whether this node has contact with its cluster. After a suspension, the other nodes first get a moment to answer.
     pub fn set_contact(&self, contact: ClusterContact) {
+        if contact != ClusterContact::InTouch && clock::running::has_just_resumed() {
+            return;
+        }
         self.update(|status| {
             status.end_reason = match (status.end_reason, contact) {
                 (Some(WatchEndReason::Stopping), _) => Some(WatchEndReason::Stopping),

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use crate::{
-    clock,
+    clock::{self, running},
     config::Config,
     raft::{RaftNode, STUCK_AFTER},
     store::SharedStore,
@@ -80,7 +80,7 @@ impl DiskWarnings {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let age = self.raft.write_age();
-            if age < STUCK_AFTER {
+            if age < STUCK_AFTER || running::has_just_resumed() {
                 continue;
             }
             let is_store_working = self.store.sync_times().current < STUCK_AFTER;

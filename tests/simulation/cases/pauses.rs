@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use fencepost_proto::v1::{WatchRequest, watch_request::What};
 use futures_util::future::{join, join_all};
 use tokio::time::{sleep, timeout};
 
-use super::{check, ms, quiet};
+use super::{LONG, check, ms, quiet};
 use crate::{
     control::{Condition::Paused, Host, Imposed},
     faults::{QUOTA_PERIOD, throttle},
@@ -85,6 +86,45 @@ fn with_long_timeouts_the_nodes_need_not_stop_at_the_same_moment() {
             assert!(time <= ms(300), "{time:?} after a pause of {pause} ms");
             sleep(ms(500)).await;
         }
+        assert_eq!(script.last_term(), term);
+    });
+}
+
+#[test]
+fn watches_outlast_a_pause_of_all_nodes() {
+    check(quiet, |mut script| async move {
+        let hosts = script.start().await;
+        let everything = WatchRequest {
+            what: Some(What::Prefix(String::new())),
+            ..WatchRequest::default()
+        };
+        let watch = async |host| script.node(host).watch(everything.clone()).await.unwrap();
+        let watches = join_all(hosts.map(watch)).await;
+        let paused = script.pause(&hosts);
+        sleep(ms(2_500)).await;
+        script.time_to_grant(paused, &hosts).await;
+        for mut watch in watches {
+            while watch.message().await.unwrap().unwrap().events.is_empty() {}
+        }
+    });
+}
+
+/// A write that was in progress looks as old as the pause.
+#[test]
+fn a_pause_is_not_taken_for_a_stuck_disk() {
+    check(quiet, |mut script| async move {
+        let hosts @ [leader, ..] = script.start().await;
+        let term = script.last_term();
+        log::forbid("the disk is stuck");
+        let slow = script.slow_down(&hosts, LONG);
+        script.acquire_once(leader, ms(60)).await.unwrap_err();
+        let paused = script.pause(&hosts);
+        sleep(ms(3_500)).await;
+        let end_writes = async {
+            sleep(ms(70)).await;
+            drop(slow);
+        };
+        join(script.time_to_grant(paused, &hosts), end_writes).await;
         assert_eq!(script.last_term(), term);
     });
 }

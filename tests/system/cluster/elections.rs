@@ -53,7 +53,7 @@ async fn leader_crashes_do_not_restart_leases() {
     verify_history(&mut cluster, &recorder, &SAFETY_CHECKS).await;
 }
 
-/// The pause is longer than the leader's lease and the longest election timeout together.
+/// The pause is longer than the longest wait of a follower, which is twice `election_max`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pause_of_all_nodes_causes_no_election() {
     let mut cluster = Cluster::start_patient().await;

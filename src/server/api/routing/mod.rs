@@ -90,7 +90,9 @@ impl LeaderRouter {
                     Ok(response) => return Ok(response),
                     Err(error) => error,
                 }
-            } else if let Some(why) = self.node.raft().why_stuck() {
+            } else if let Some(why) = self.node.raft().why_stuck()
+                && !running::has_just_resumed()
+            {
                 let leader = self.node.leadership().borrow().leader.clone();
                 return Err(self.node.failure_status(no_leader(leader, Some(why))));
             } else {
@@ -182,7 +184,7 @@ impl LeaderRouter {
                 .node
                 .failure_status(no_leader(hint, self.why_no_leader())));
         }
-        let interval = match running::has_resumed_since(now - LEADER_CHECK_INTERVAL) {
+        let interval = match running::has_just_resumed() {
             true => RESUMED_CHECK_INTERVAL,
             false => LEADER_CHECK_INTERVAL,
         };

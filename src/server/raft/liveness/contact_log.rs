@@ -117,11 +117,10 @@ pub(in crate::raft) async fn log_contact_changes(
         if is_waiting() || disk.is_stuck() || disk.blocks_raft() || disk.is_backing_off() {
             continue;
         }
-        let now = local.now().into_std();
-        // The peers could not be heard during a suspension, and get one interval to answer.
-        if running::has_resumed_since(now - CHECK_INTERVAL) {
+        if running::has_just_resumed() {
             continue;
         }
+        let now = local.now().into_std();
         let silences = liveness.silences();
         let members = silences.members.iter();
         let silent = members.map(|(id, silence)| (*id, *silence > liveness.contact_timeout()));

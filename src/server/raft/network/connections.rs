@@ -26,7 +26,7 @@ use crate::{
 /// partition heals. TCP's own timeouts grow to minutes.
 ///
 /// Unlike the port, tonic times pings on the real clock. So after a long suspension, this node closes a connection whose ping was
-/// in flight. Its next call opens a new one, well within the leader's lease.
+/// in flight, and the calls on it fail. The next call opens a new one, well within the leader's lease.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 

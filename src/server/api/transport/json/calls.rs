@@ -133,7 +133,9 @@ impl Call<'_> {
     /// No node reports a waiter during its claim. So if this one is cut off, the caller must reach another in time.
     async fn loss_of_contact(&self) -> Failure {
         let node = &self.api.node;
-        while node.raft().recent_contact(clock::now()) == ClusterContact::InTouch {
+        while node.raft().recent_contact(clock::now()) == ClusterContact::InTouch
+            || clock::running::has_just_resumed()
+        {
             sleep(CONTACT_CHECK_INTERVAL).await;
         }
         node.retry_elsewhere(
