@@ -154,7 +154,8 @@ impl ClientState {
         }
     }
 
-    /// Asks all endpoints for their status. Nodes that belong to no cluster yet, or do not answer, are left out.
+    /// Asks all endpoints and learned members for their status. Nodes that belong to no cluster yet, or do not answer, are
+    /// left out. A member counts only if it is still in the known cluster, because any other may have its address by now.
     async fn read_statuses(
         self: &Arc<Self>,
         attempts: &Attempts,
@@ -162,7 +163,8 @@ impl ClientState {
         let timeout = attempts.next_timeout(self.options.attempt_timeout, self.clock.now());
         let mut probes = JoinSet::new();
         let configured = self.view().router.configured().to_vec();
-        for address in configured {
+        let members = self.view().router.members().to_vec();
+        for address in configured.iter().cloned().chain(members) {
             let state = Arc::clone(self);
             probes.spawn(async move {
                 let request = StatusRequest {};
@@ -185,7 +187,8 @@ impl ClientState {
                 .as_ref()
                 .map(|header| header.cluster_id.clone());
             let is_known = cluster == known;
-            if cluster.is_some_and(|cluster| !cluster.is_empty()) {
+            let counts = is_known || configured.contains(&address);
+            if counts && cluster.is_some_and(|cluster| !cluster.is_empty()) {
                 statuses.push((address, status));
             }
             if is_known {
