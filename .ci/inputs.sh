@@ -34,7 +34,7 @@ inputs() {
     python) files "${library[@]}" benches/{imports,zones} tools/{set-home,releasing/home} 'tests/deploy/*.py' tests/integrations/json-api ;;
     typescript) files "${library[@]}" ;;
     go_orms | java_orms | python_orms | typescript_orms) files "${orm_test[@]}" ;;
-    conformance) files .ci/{clients,steps/{libraries,rust}.sh} clients ':!*.md' proto tests/{cluster/fixture.rs,support,system/cluster} ;;
+    conformance) files .ci/{clients,steps/{libraries,rust}.sh} clients ':!*.md' proto tests/{cases,cluster/fixture.rs,support,system/cluster} ;;
     guards) files "${guard_test[@]}" tests/{guards,compatibility/releases} docs/guards ;;
     probe) files "${guard_test[@]}" tests/system/probe ;;
     login) files "${guard_test[@]}" "${python_tools[@]}" tests/integrations/login docs/{guards,reference}/login.md 'tests/compatibility/releases/*/login.sql' ;;

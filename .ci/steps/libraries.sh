@@ -24,15 +24,16 @@ step_python() { .ci/clients/python check; }
 # Needs: tools, Node.js
 step_typescript() { .ci/clients/typescript check; }
 
-# Runs the conformance suite against real nodes, for the clients other than Rust's.
+# Runs the shared cases and the conformance suite, for the clients other than Rust's.
 # Needs: root, tools, Go, Java, Node.js, Python
-# The step `system` has Rust's cases. Variants of `failed_nodes` and `one_name_for_all_nodes` run only there.
+# The steps `tests` and `system` have Rust's. Variants of `failed_nodes` and `one_name_for_all_nodes` run only there.
 step_conformance() {
     local language later=(
         "$rust_conformance_tests" "${slow_conformance_tests[@]}"
         ::python_async::{all_nodes_down,many_locks,scheduled_jobs,tls_and_access}
     )
     each_client build
+    shared_cases
     for language in "${languages[@]}"; do
         later+=("::$language::"{many_leases_on_five_nodes,one_name_with_tls,unreliable_lookups})
     done
@@ -43,6 +44,7 @@ step_conformance() {
 # Needs: root, tools, Go, Java, Node.js, Python
 step_conformance_full() {
     each_client build
+    shared_cases
     suite_tests system-cluster "$conformance_tests" --include-ignored
 }
 
@@ -72,4 +74,9 @@ step_opentelemetry() {
     local package=(--locked --manifest-path tests/integrations/opentelemetry/Cargo.toml --target-dir target)
     cargo clippy "${package[@]}" --all-targets -- -D warnings
     cargo test "${package[@]}"
+}
+
+# Each language starts four drivers, so more languages at once would delay their calls.
+shared_cases() {
+    counted cargo test --locked --test cases -- --ignored --test-threads 2
 }

@@ -12,6 +12,7 @@ import (
 	"log"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,7 +24,11 @@ import (
 
 type command struct {
 	Op, ID, Resource, Prefix string
-	Ticket                   string
+	Ticket, Endpoints        string
+	ClusterID                string `json:"cluster_id"`
+	FollowMembers            *bool  `json:"follow_members"`
+	SingleCalls              bool   `json:"single_calls"`
+	Events                   bool
 	Owner                    *string
 	Resources                []string
 	Count, Holders, Slots    int
@@ -433,8 +438,27 @@ func (c command) cycle(client *fencepost.Client) {
 	c.emit("cycled", fields{"count": count.Load(), "elapsed_ms": time.Since(start).Milliseconds()})
 }
 
-func printEvent(e fencepost.Event) {
-	command{ID: "listener"}.emit("heard", fields{
+func (c command) connect() *fencepost.Client {
+	config := fencepost.Config{
+		Endpoints:      strings.Split(c.Endpoints, ","),
+		Timeout:        c.Timeout.duration(),
+		ClusterID:      c.ClusterID,
+		FixedEndpoints: c.FollowMembers != nil && !*c.FollowMembers,
+		SingleCalls:    c.SingleCalls,
+	}
+	if c.Events {
+		config.Listener = c.printEvent
+	}
+	client, err := fencepost.New(config)
+	if err != nil {
+		log.Fatal(err)
+	}
+	c.emit("connected", fields{})
+	return client
+}
+
+func (c command) printEvent(e fencepost.Event) {
+	c.emit("heard", fields{
 		"kind":        e.Kind,
 		"resource":    e.Resource,
 		"token":       holderFields("", e.Token)["token"],
@@ -464,7 +488,7 @@ func main() {
 		log.Fatal(err)
 	}
 	if *events {
-		config.Listener = printEvent
+		config.Listener = command{ID: "listener"}.printEvent
 	} else if *stuck {
 		config.Listener = stuckListener()
 	}
@@ -477,7 +501,7 @@ func main() {
 		log.Fatal(err)
 	}
 	observer := memory.Client()
-	defer client.Close()
+	defer func() { client.Close() }()
 	output.Print(`{"event":"ready"}`)
 
 	jobs := map[string]*job{}
@@ -495,6 +519,8 @@ func main() {
 		case "hold", "elect", "hold_slot", "hold_all", "hold_shared", "hold_exclusive", "hold_many", "resume", "follow":
 			jobs[c.ID] = newJob(c)
 			go jobs[c.ID].run(client)
+		case "connect":
+			client = c.connect()
 		case "check":
 			jobs[c.ID].check()
 		case "running_out":

@@ -56,7 +56,7 @@ public final class Driver {
   private static final int PARALLEL_CALLS = 8;
 
   private final Map<String, Command> running = new ConcurrentHashMap<>();
-  private final FencepostClient client;
+  private volatile FencepostClient client;
 
   // These are null without --memory.
   private final MemoryCluster memory;
@@ -74,26 +74,30 @@ public final class Driver {
     var memory = flags.contains("--memory") ? MemoryCluster.isolated() : null;
     var options = ClientOptions.fromEnv();
     if (flags.contains("--events")) {
-      options.listener(Driver::print);
+      options.listener(event -> print("listener", event));
     } else if (flags.contains("--stuck-listener")) {
       options.listener(stuckListener());
     }
-    try (var client = memory == null ? FencepostClient.create(options) : memory.client(options)) {
-      var driver = new Driver(client, memory);
+    var driver =
+        new Driver(
+            memory == null ? FencepostClient.create(options) : memory.client(options), memory);
+    try {
       OUT.println(JSON.toJson(new HashMap<>(Map.of("event", "ready"))));
       new BufferedReader(new InputStreamReader(System.in, UTF_8))
           .lines()
           .filter(line -> !line.isBlank())
           .forEach(line -> driver.dispatch(JsonParser.parseString(line).getAsJsonObject()));
       driver.running.values().forEach(command -> command.released.countDown());
+    } finally {
+      driver.client.close();
     }
     System.exit(0);
   }
 
-  private static void print(Event event) {
+  private static void print(String id, Event event) {
     var line = new JsonObject();
     line.addProperty("event", "heard");
-    line.addProperty("id", "listener");
+    line.addProperty("id", id);
     line.addProperty("kind", event.kind().toString());
     line.addProperty("resource", event.resource());
     line.addProperty("token", event.token() == 0 ? null : Long.toString(event.token()));
@@ -120,6 +124,7 @@ public final class Driver {
     var command = new Command(fields);
     Command hold = running.getOrDefault(command.id, command);
     switch (command.text("op")) {
+      case "connect" -> command.connect();
       case "check" ->
           command.emit("checked", "ok", hold.isHeld(), "remaining_ms", hold.remaining().toMillis());
       case "running_out" -> command.watch(hold);
@@ -303,6 +308,23 @@ public final class Driver {
       } catch (Exception e) {
         finish("error", "kind", "failed", "message", e.toString(), "temporary", false);
       }
+    }
+
+    private void connect() {
+      var options = ClientOptions.defaults().endpoints(text("endpoints").split(","));
+      options.singleCalls(flag("single_calls"));
+      options.followMembers(!fields.has("follow_members") || flag("follow_members"));
+      if (fields.has("timeout_ms")) {
+        options.timeout(duration("timeout_ms"));
+      }
+      if (fields.has("cluster_id")) {
+        options.clusterId(text("cluster_id"));
+      }
+      if (flag("events")) {
+        options.listener(event -> print(id, event));
+      }
+      client = FencepostClient.create(options);
+      emit("connected");
     }
 
     private void holdWithBlock() throws Exception {

@@ -12,6 +12,8 @@ from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
 
 from wrong import FAULTS
 
@@ -44,10 +46,10 @@ def announce(
         emit("held", id=id, holder=held.holder, headers=held.headers(), **name(held))
 
 
-def print_event(event: fencepost.Event) -> None:
+def print_event(event: fencepost.Event, id: str = "listener") -> None:
     emit(
         "heard",
-        id="listener",
+        id=id,
         kind=event.kind,
         resource=event.resource,
         token=event.token and str(event.token),
@@ -290,6 +292,17 @@ class Driver:
         except fencepost.CallFailedError as error:
             code = {} if error.code is None else {"code": error.code}
             fail("error", error, kind="failed", effect=error.can_have_had_effect, **code)
+
+    async def connect(self, id: str, endpoints: str, **fields: Any) -> None:
+        self.client = fencepost.Client(
+            endpoints,
+            timeout=fields["timeout_ms"] / 1000 if "timeout_ms" in fields else None,
+            cluster_id=fields.get("cluster_id"),
+            follow_members=fields.get("follow_members"),
+            listener=partial(print_event, id=id) if fields.get("events") else None,
+        )
+        self.style = type(self.style)(self.client)
+        emit("connected", id=id)
 
     async def hold(self, id, resource, **fields):
         await self._hold(id, self.client.hold(resource, **options(**fields)), fields)

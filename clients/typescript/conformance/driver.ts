@@ -40,6 +40,11 @@ interface Command {
   holders: number;
   duration_ms: number;
   shared?: boolean;
+  endpoints: string;
+  cluster_id?: string;
+  follow_members?: boolean;
+  single_calls?: boolean;
+  events?: boolean;
 }
 
 const HOLDS = ["hold", "hold_slot", "hold_all", "hold_shared", "hold_exclusive"];
@@ -47,7 +52,7 @@ const WORK_FAILED = new Error("the work fails on purpose");
 
 const memory = process.argv.includes("--memory") ? MemoryCluster.isolated() : undefined;
 const listener = chooseListener();
-const client = memory?.client({ listener }) ?? new Client({ listener });
+let client = memory?.client({ listener }) ?? new Client({ listener });
 const blocks = new Map<string, Block>();
 const rivalLeases: LeaseHandle[] = [];
 
@@ -55,10 +60,22 @@ function emit(event: string, id?: string, fields: object = {}): void {
   console.log(JSON.stringify({ event, id, ...fields }));
 }
 
-function printEvent({ kind, resource, token, durationMs, ttlMs, node, reason, error }: Event): void {
+function printEvent({ kind, resource, token, durationMs, ttlMs, node, reason, error }: Event, id = "listener"): void {
   const times = { duration_ms: Math.round(durationMs), ttl_ms: ttlMs };
   const cause = { reason, error: error !== undefined };
-  emit("heard", "listener", { kind, resource, token: String(token), ...times, node, ...cause });
+  emit("heard", id, { kind, resource, token: String(token), ...times, node, ...cause });
+}
+
+function connect(command: Command): void {
+  client = new Client({
+    endpoints: command.endpoints,
+    timeoutMs: command.timeout_ms,
+    clusterId: command.cluster_id,
+    followMembers: command.follow_members,
+    singleCalls: command.single_calls,
+    listener: command.events ? (event) => printEvent(event, command.id) : undefined,
+  });
+  emit("connected", command.id);
 }
 
 function chooseListener(): Listener | undefined {
@@ -278,6 +295,8 @@ async function run(command: Command): Promise<void> {
   const { op, id } = command;
   const block = blocks.get(id);
   switch (op) {
+    case "connect":
+      return connect(command);
     case "hold":
     case "elect":
     case "hold_slot":
@@ -344,7 +363,7 @@ function report({ op, id }: Command, error: Error): void {
   const temporary = error instanceof FencepostError && error.isTemporary;
   const fail = (event: string, fields = {}) => emit(event, id, { message: error.message, temporary, ...fields });
   if (error instanceof NotAcquiredError && HOLDS.includes(op)) fail("not_acquired");
-  else if (error instanceof TicketRefusedError) emit("refused", id, { reason: error.reason, temporary });
+  else if (error instanceof TicketRefusedError) fail("refused", { reason: error.reason });
   else if (error instanceof LeaseLostError) fail("error", { kind: "lost" });
   else if (error instanceof InvalidArgumentError) fail("error", { kind: "invalid", field: error.field });
   else if (error instanceof ClientClosedError) fail("error", { kind: "closed" });

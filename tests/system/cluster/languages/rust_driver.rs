@@ -65,6 +65,11 @@ struct Command {
     count: u32,
     holders: u32,
     shared: bool,
+    endpoints: String,
+    cluster_id: Option<String>,
+    follow_members: Option<bool>,
+    single_calls: Option<bool>,
+    events: bool,
 }
 
 /// The error is the event that reports it.
@@ -72,7 +77,7 @@ type Outcome<T = Value> = Result<T, Value>;
 
 pub(super) async fn run() {
     let endpoints = env::var("FENCEPOST_ENDPOINTS").unwrap();
-    let client = Client::connect(endpoints.split(','), options()).unwrap();
+    let mut client = Client::connect(endpoints.split(','), options()).unwrap();
     let (sender, mut lines) = mpsc::unbounded_channel();
     thread::spawn(move || {
         io::stdin()
@@ -88,6 +93,10 @@ pub(super) async fn run() {
         let command: Command = serde_json::from_str(&line).unwrap();
         let id = command.id.clone();
         match command.op.as_str() {
+            "connect" => {
+                (client, is_closed) = (connect(&command), false);
+                print(&id, json!({"event": "connected"}));
+            }
             "check" if is_closed => print(&id, json!({"event": "checked", "ok": false})),
             _ if is_closed => print(&id, closed()),
             "hold" | "hold_slot" | "hold_all" | "elect" | "hold_many" | "inspect" | "cycle"
@@ -112,6 +121,27 @@ pub(super) async fn run() {
     client.finish().await;
 }
 
+fn connect(command: &Command) -> Client {
+    let mut options = Options::from_env();
+    if let Some(timeout) = command.timeout_ms {
+        options = options.timeout(Duration::from_millis(timeout));
+    }
+    if let Some(id) = &command.cluster_id {
+        options = options.cluster(id.parse().unwrap());
+    }
+    if let Some(follow) = command.follow_members {
+        options = options.follow_members(follow);
+    }
+    if let Some(single_calls) = command.single_calls {
+        options = options.single_calls(single_calls);
+    }
+    if command.events {
+        let id = command.id.clone();
+        options = options.listener(move |event| print_heard(&id, event));
+    }
+    Client::connect(command.endpoints.split(','), options).unwrap()
+}
+
 fn options() -> Options {
     let mut options = Options::from_env();
     // Unlike the other libraries, this one does not read the variable.
@@ -120,7 +150,7 @@ fn options() -> Options {
             .timeout(humantime::parse_duration(&timeout).expect("FENCEPOST_TIMEOUT is a duration"));
     }
     match env::args().next_back().as_deref() {
-        Some("--events") => options.listener(print_heard),
+        Some("--events") => options.listener(|event| print_heard("listener", event)),
         Some("--stuck-listener") => options.listener(|_| {
             static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
             assert!(HAS_PANICKED.swap(true, Ordering::Relaxed), "on purpose");
@@ -132,7 +162,7 @@ fn options() -> Options {
     }
 }
 
-fn print_heard(event: Event) {
+fn print_heard(id: &str, event: Event) {
     let reason = event.reason().map(NotAcquiredReason::as_str);
     let heard = json!({
         "event": "heard",
@@ -145,7 +175,7 @@ fn print_heard(event: Event) {
         "error": event.error.is_some(),
         "reason": reason,
     });
-    print("listener", heard);
+    print(id, heard);
 }
 
 async fn execute(client: Client, command: Command, ops: UnboundedReceiver<Command>) {
