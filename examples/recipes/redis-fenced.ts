@@ -11,9 +11,8 @@ type Command = (string | number | Buffer)[];
 type Wait = ["WAIT", replicas: number, ms: number] | ["WAITAOF", local: number, replicas: number, ms: number];
 
 const script = readFileSync("fenced-commands.lua", "utf8");
-const knowsOnce = script.includes("ONCE");
-if (!knowsOnce) {
-  process.emitWarning("fenced-commands.lua is from fencepost 0.1.4, and runs a repeated call twice: print it again");
+if (!script.includes("ONCE")) {
+  throw new Error("fenced-commands.lua would run a repeated call twice: print it again with `fencepost guard redis`");
 }
 
 /** The senders that have no open call. */
@@ -62,7 +61,7 @@ async function primaryOf(cluster: Cluster, lease: Lease): Promise<Redis> {
 async function call(lease: Lease, keys: string[], commands: Command[], send: (args: Command) => Promise<unknown>) {
   const sender = idleSenders.pop() ?? randomUUID();
   try {
-    const once = knowsOnce ? ["ONCE", sender, ++callNumber] : [];
+    const once = ["ONCE", sender, ++callNumber];
     const words = commands.flatMap((command) => [command.length, ...command]);
     const args = [lease.issuer, lease.resource, String(lease.token), ...once, ...words];
     return decode(

@@ -4,16 +4,14 @@ import inspect
 import itertools
 import os
 import uuid
-import warnings
 import weakref
 from collections import defaultdict
 from pathlib import Path
 from urllib.parse import quote
 
 SCRIPT = Path("fenced-commands.lua").read_text()
-KNOWS_ONCE = "ONCE" in SCRIPT
-if not KNOWS_ONCE:
-    warnings.warn("fenced-commands.lua is from fencepost 0.1.4, and runs a repeated call twice: print it again", stacklevel=1)
+if "ONCE" not in SCRIPT:
+    raise RuntimeError("fenced-commands.lua would run a repeated call twice: print it again with `fencepost guard redis`")
 
 # The senders that have no open call, by process id: a forked process must not use those of its parent.
 IDLE_SENDERS = defaultdict(list)
@@ -35,7 +33,7 @@ def fenced(client, lease, keys, *commands, wait=None):
     except IndexError:
         sender = uuid.uuid4().hex
     try:
-        once = ["ONCE", sender, next(CALL_NUMBERS)] if KNOWS_ONCE else []
+        once = ["ONCE", sender, next(CALL_NUMBERS)]
         words = [word for command in commands for word in (len(command), *command)]
         keys, arguments = (
             [tag(lease.resource) + ":fencing", *keys],

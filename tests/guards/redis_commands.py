@@ -371,16 +371,14 @@ def test_wait_uses_the_connection_of_the_write_and_reports_too_few_copies(client
         fenced(client, Lease(4), [], wait=["WAIT", 1, 1])
 
 
-def test_the_recipe_warns_of_a_released_script_and_works_with_it(client, tmp_path):
+def test_the_recipe_refuses_a_script_that_would_repeat_a_call(tmp_path):
     released = Path(__file__).parent / "../compatibility/releases/ab78fd5/redis-commands.lua"
     shutil.copy(released, tmp_path / "fenced-commands.lua")
     shutil.copy(sys.modules["redis_fenced"].__file__, tmp_path)
-    program = f"""import redis, redis_fenced, types
-lease = types.SimpleNamespace(issuer="prod", resource="a", token=5)
-redis_fenced.deposit(redis.{type(client).__name__}.from_url({URL!r}), lease, 7)"""
-    run = subprocess.run([sys.executable, "-Bc", program], cwd=tmp_path, capture_output=True, text=True, check=True)
-    assert "print it again" in run.stderr
-    assert client.hget(KEY, "balance") == b"7"
+    command = [sys.executable, "-Bc", "import redis_fenced"]
+    run = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert run.returncode != 0
+    assert "print it again with `fencepost guard redis`" in run.stderr
 
 
 def unfenced(client, _lease, _keys, command):

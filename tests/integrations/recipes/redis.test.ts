@@ -1,5 +1,9 @@
 // The recipe for ioredis. tests/guards/redis_commands.py tests the script itself.
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { mkdtempDisposableSync, readFileSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { Cluster, Redis } from "ioredis";
 import { nextLease } from "./leases.js";
@@ -95,6 +99,15 @@ for (const [name, client] of Object.entries(clients)) {
     });
   });
 }
+
+test("the recipe refuses a script that would run a repeated call twice", () => {
+  using directory = mkdtempDisposableSync(join(tmpdir(), "recipe-"));
+  const script = readFileSync("fenced-commands.lua", "utf8").replaceAll("ONCE", "");
+  writeFileSync(join(directory.path, "fenced-commands.lua"), script);
+  const run = spawnSync(process.execPath, [join(import.meta.dirname, "redis-fenced.js")], { cwd: directory.path });
+  assert.equal(run.status, 1);
+  assert.match(String(run.stderr), /Error: .*print it again with `fencepost guard redis`/);
+});
 
 test("a call stays out of the automatic pipeline, which would crash in ioredis 5", async (t) => {
   const client = new Redis(6380, host, { enableAutoPipelining: true });
