@@ -156,6 +156,46 @@ async fn a_repeat_completes_an_interrupted_forming_in_each_copy() {
     expect(path, "", &steps).await;
 }
 
+/// The directory may be a copy from before that cluster was formed.
+#[tokio::test]
+async fn a_directory_without_an_id_forms_no_cluster_while_the_variable_names_one() {
+    let (directory, ports) = (scratch::in_memory(), Cluster::new(1).await);
+    let path = directory.path();
+    init(path, &ports).await;
+    let _node = start_node(path, &ports, "data");
+    let pinned = format!("FENCEPOST_CLUSTER_ID={} {FORM}", "1".repeat(32));
+    let steps = [(&*pinned, 3, "unset it"), (FORM, 0, "Formed cluster")];
+    expect(path, "", &steps).await;
+}
+
+#[tokio::test]
+async fn a_repeat_waits_for_nodes_that_are_down_and_does_not_blame_their_disks() {
+    let (directory, ports) = (scratch::in_memory(), Cluster::new(1).await);
+    let path = directory.path();
+    init(path, &ports).await;
+    fs::write(path.join("cluster-id"), "1".repeat(32)).unwrap();
+    let repeat = format!("{FORM} --wait 1s --timeout 300ms");
+    expect(path, "", &[(&repeat, 4, "no working cluster after")]).await;
+}
+
+/// The installer of 0.2.0 would form a cluster from a bundle without the mark.
+#[tokio::test]
+async fn a_bundle_without_the_mark_is_written_again() {
+    let directory = scratch::in_memory();
+    let remove_mark = "mkdir files; files=$(tar -tf a.test.tar); tar -C files -xf a.test.tar; tar -C files -cf a.test.tar $files";
+    let steps = [
+        ("fencepost cluster init --issuer prod --dir . a.test", 0, ""),
+        ("fencepost cluster bundle", 0, "unchanged"),
+        (remove_mark, 0, ""),
+        (
+            "fencepost cluster bundle; tar -tvf a.test.tar",
+            0,
+            "fencepost-formed",
+        ),
+    ];
+    expect(directory.path(), "", &steps).await;
+}
+
 #[tokio::test]
 async fn forming_pins_nothing_if_the_directory_has_opted_out() {
     let (directory, ports) = (scratch::in_memory(), Cluster::new(1).await);

@@ -159,6 +159,8 @@ async fn form(args: &Args, caller: &Caller) -> Result<(Outcome, ClusterId), Fail
                 return Err(caller.report_error(&error, &NextStep::none()));
             }
             Err(error) if outcome == Outcome::Formed => error.to_string(),
+            // The known cluster may still be starting.
+            Err(error) if args.knows_cluster && is_unanswered(&error) => error.to_string(),
             Err(error) => {
                 check_may_form(args, &error).map_err(|it| caller.report_failure("refused", it))?;
                 let results = ask_all(caller).await;
@@ -196,7 +198,8 @@ fn check_may_form(args: &Args, no_cluster: &Error) -> exit::CommandResult {
     let (why, remedy) = if args.knows_cluster {
         (
             "FENCEPOST_CLUSTER_ID, --cluster-id or --dir names an earlier cluster",
-            "If its disks are lost, see \"Lost disks\" in docs/repairing-a-cluster.md.",
+            "If its disks are lost, see \"Lost disks\" in docs/repairing-a-cluster.md. If the variable \
+             belongs to another cluster, unset it.",
         )
     } else if args.not_after.is_some_and(|end| SystemTime::now() > end) {
         (
@@ -220,13 +223,18 @@ fn most_telling(results: Vec<Result<(), Error>>) -> Result<(), Error> {
     let rank = |result: &Result<(), Error>| match result {
         Ok(()) => 0,
         Err(error) if is_final(error) => 1,
-        Err(error) => match error.last_cause() {
-            Some(Cause::Unreachable { .. } | Cause::NoAnswer { .. }) => 3,
-            _ => 2,
-        },
+        Err(error) if is_unanswered(error) => 3,
+        Err(_) => 2,
     };
     let best = results.into_iter().min_by_key(rank);
     best.expect("a client has an endpoint")
+}
+
+fn is_unanswered(error: &Error) -> bool {
+    matches!(
+        error.last_cause(),
+        Some(Cause::Unreachable { .. } | Cause::NoAnswer { .. })
+    )
 }
 
 fn is_final(error: &Error) -> bool {

@@ -99,14 +99,14 @@ pub(crate) fn run(args: Args, options: &connection::Options) -> exit::CommandRes
         #[cfg(feature = "node")]
         Command::Setup(command) => setup::run(&command, args.dir.as_deref()),
         Command::Call(mut command) => {
+            // Even with --dir, which may be a copy from before the cluster was formed.
+            command.note_cluster(options.cluster_id.is_some());
             #[cfg(feature = "node")]
             if let Some(dir) = args.dir {
                 let directory = setup::Directory::open(&dir)?;
                 let options = directory.connect(options);
-                command.note_cluster(options.cluster_id.is_some());
                 return caller::run(&options, |caller| call_from(&directory, command, caller));
             }
-            command.note_cluster(options.cluster_id.is_some());
             caller::run(options, |caller| call(command, caller, None))
         }
     }

@@ -73,6 +73,16 @@ impl Bundle {
         Self::from_tar(&bytes).ok_or_else(|| fail("is not a complete bundle".to_owned()))
     }
 
+    /// Whether the bundle in this file has the mark [`NEVER_FORMS`]. The first bundles of 0.2.0 lack it.
+    pub(super) fn never_forms(path: &Path) -> bool {
+        let read_mark = || {
+            let mut archive = tar::Archive::new(std::fs::File::open(path).ok()?);
+            let first = archive.entries().ok()?.next()?.ok()?;
+            Some(first.header().groupname_bytes()? == NEVER_FORMS.as_bytes())
+        };
+        read_mark().unwrap_or(false)
+    }
+
     /// Accepts only the known names, and unpacks nothing to the disk.
     fn from_tar(bytes: &[u8]) -> Option<Self> {
         let (mut files, mut created) = (BTreeMap::new(), 0);

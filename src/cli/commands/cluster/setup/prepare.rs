@@ -291,7 +291,7 @@ fn check_same_issuer(file: &Path, new: &Bundle) -> exit::CommandResult {
 
 fn write_if_changed(file: &Path, mut bundle: Bundle) -> Result<&'static str, Failure> {
     if let Ok(old) = Bundle::read(file) {
-        if old.files == bundle.files {
+        if old.files == bundle.files && Bundle::never_forms(file) {
             return Ok("unchanged");
         }
         // `install` refuses an older bundle, so the order must not depend on the clock.
