@@ -31,6 +31,8 @@ step_conformance() {
     local language later=(
         "$rust_conformance_tests" "${slow_conformance_tests[@]}"
         ::python_async::{all_nodes_down,many_locks,scheduled_jobs,tls_and_access}
+        # The shared cases test the same calls.
+        ::calls_for_several ::calls_for_slots
     )
     each_client build
     shared_cases
