@@ -126,6 +126,9 @@ async fn the_emptied_first_node_of_a_grown_cluster_listens_before_it_forms_one()
     let mut cluster = Cluster::new(1).await;
     cluster.use_default_join();
     cluster.set_flag("issuer", "prod");
+    // On a busy machine, two voters would lose their quorum while the third is added.
+    cluster.set_flag("election-min", "1s");
+    cluster.set_flag("election-max", "1500ms");
     cluster.start(1);
     form(&cluster, &[], 0, "Formed cluster").await;
     for node in [2, 3] {
