@@ -1,4 +1,9 @@
 //! Runs the cases that all clients share, against scripted nodes. `README.md` describes the scripts.
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "tests read clocks for their timeouts, and fail by panicking"
+)]
 
 mod driver;
 mod nodes;
