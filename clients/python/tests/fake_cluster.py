@@ -61,14 +61,11 @@ class FakeCluster:
     def __init__(self):
         self.denied = set()  # resources that no Renew may name
         self.listed: list[str] = []  # resources that List shows as held
-        self.after_watch = lambda context: None  # runs after the only message of a watch
         self.calls = defaultdict(list)
         self.steps = defaultdict(deque)
         self.leader = ""
         self.leader_id = 0
         self.members: dict[int, str] = {}  # the advertised addresses, by node id
-        self.why_no_part = ""
-        self.issuer = "test"
         self.applied_index = 7
         self.floor = 1
         self.nodes = [FakeNode(self) for _ in range(3)]
@@ -119,11 +116,10 @@ class FakeNode(
         fields = step(context) if callable(step) else step
         header = pb.ResponseHeader(
             cluster_id=self.cluster_id,
-            issuer=cluster.issuer,
+            issuer="test",
             applied_index=cluster.applied_index,
             leader={"address": cluster.leader, "node_id": cluster.leader_id},
             node_id=self.node_id,
-            why_no_part=cluster.why_no_part,
         )
         return response_type(header=header, **(fields or default))
 
@@ -171,4 +167,3 @@ class FakeNode(
 
     def Watch(self, request, context):
         yield self._answer(request, context, pb.WatchResponse)
-        self.cluster.after_watch(context)

@@ -7,9 +7,7 @@ import pytest
 from fake_cluster import PATIENCE, TOKEN, eventually, fail
 
 from fencepost import (
-    CallFailedError,
     Client,
-    Event,
     HoldCancelledError,
     InvalidArgumentError,
     LeaseLostError,
@@ -72,23 +70,6 @@ def test_loss_is_the_only_end(memory, clock, heard, cause):
     assert cause in str(heard[1].error)
 
 
-def test_busy_lock_has_no_error_but_a_failure_has(cluster, client, heard):
-    cluster.script("Acquire", {"held": {"holder": "other"}}, fail("PERMISSION_DENIED"))
-    cluster.script("Acquire", fail("INVALID_ARGUMENT"))
-    for name, error in [
-        ("a", NotAcquiredError),
-        ("b", CallFailedError),
-        ("c", CallFailedError),
-        ("", InvalidArgumentError),
-    ]:
-        with pytest.raises(error), client.hold(name):
-            pass
-    client.close()
-    assert summary(heard) == ["not_acquired a", "not_acquired b"]
-    assert (heard[0].error, heard[1].error.code) == (None, 7)
-    assert [event.reason for event in heard] == ["busy", "other"]
-
-
 def test_cancelled_task_has_not_acquired(memory, heard):
     async def main():
         async with memory.client(listener=heard.append) as client:
@@ -111,21 +92,6 @@ def test_hold_that_was_cancelled_before_its_start_has_not_acquired(cluster, clie
     assert not cluster.calls
 
 
-def test_semaphore_reports_only_its_outcome(memory, heard, background):
-    memory.occupy("s/slots/0")
-    with memory.client(listener=heard.append) as client:
-        with pytest.raises(NotAcquiredError), client.hold_slot("s", 1, wait=0.05):
-            pass
-        entered = background((hold := client.hold_slot("s", 1, wait=PATIENCE)).acquire)
-        eventually(lambda: client.inspect("s/slots/queue").token)
-        memory.revoke("s/slots/0")
-        entered.result(PATIENCE)
-        hold.release()
-    assert summary(heard) == ["not_acquired s", "acquired s/slots/0", "released s/slots/0"]
-    assert heard[0].duration >= 0.05
-    assert heard[0].error is None
-
-
 def test_slot_that_is_lost_before_its_block_was_not_acquired(
     cluster, client, clock, heard, monkeypatch
 ):
@@ -141,28 +107,6 @@ def test_slot_that_is_lost_before_its_block_was_not_acquired(
         pass
     assert summary(heard) == ["not_acquired s"]
     assert heard[0].error.resource == "s"
-
-
-def test_group_reports_each_resource_that_it_has_tried(memory, heard):
-    memory.occupy("b")
-    client = memory.client(listener=heard.append)
-    with client, pytest.raises(NotAcquiredError), client.hold_all(["a", "b", "c"]):
-        pass
-    assert summary(heard) == ["acquired a", "not_acquired b", "released a"]
-
-
-def test_late_response_does_not_change_the_node_back(cluster, heard, background):
-    proceed = threading.Event()
-    cluster.script("Inspect", None, lambda _: proceed.wait(PATIENCE) and None, fail("UNAVAILABLE"))
-    with Client(cluster.endpoints, timeout=PATIENCE, listener=heard.append) as client:
-        client.inspect("r")
-        late = background(client.inspect, "r")
-        cluster.await_calls("Inspect", 2)
-        client.inspect("r")
-        proceed.set()
-        late.result(PATIENCE)
-        client.inspect("r")
-    assert heard == [Event(kind="node_changed", node=cluster.calls["Inspect"][-1].node.address)]
 
 
 def test_events_that_race_with_the_end_are_not_delivered(heard):

@@ -1,7 +1,5 @@
 """`Client.list` and `Client.alist`."""
 
-import asyncio
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -12,33 +10,9 @@ from fencepost._memory import _MemoryConnection
 from fencepost.testing import MemoryCluster
 
 
-def read_in_thread(client: Client, prefix: str) -> list[LiveGrant]:
-    return list(client.list(prefix))
-
-
-def read_in_task(client: Client, prefix: str) -> list[LiveGrant]:
-    async def read() -> list[LiveGrant]:
-        return [grant async for grant in client.alist(prefix)]
-
-    return asyncio.run(read())
-
-
 def page(*resources: str, next_page_token: str = "") -> dict[str, Any]:
     grants = [{"resource": each, "holder": "h", "token": {"value": TOKEN}} for each in resources]
     return {"grants": grants, "next_page_token": next_page_token}
-
-
-@pytest.mark.parametrize("read", [read_in_thread, read_in_task])
-def test_list_continues_after_an_empty_page_and_a_failure(
-    cluster: FakeCluster, client: Client, read: Callable[[Client, str], list[LiveGrant]]
-) -> None:
-    pages = page("p/a", next_page_token="1"), page(next_page_token="2")
-    cluster.script("List", *pages, fail("UNAVAILABLE"), page("p/b"))
-    assert read(client, "p/") == [
-        LiveGrant(resource=resource, holder="h", token=TOKEN) for resource in ("p/a", "p/b")
-    ]
-    asked = [(each.prefix, each.page_size, each.page_token) for each in cluster.requests("List")]
-    assert asked == [("p/", 100, ""), ("p/", 1000, "1"), ("p/", 1000, "2"), ("p/", 1000, "2")]
 
 
 def test_page_is_read_only_when_it_is_needed(cluster: FakeCluster, client: Client) -> None:

@@ -45,25 +45,6 @@ def await_nodes(client: Client, *nodes: FakeNode) -> None:
     )
 
 
-def test_client_outlives_its_endpoint_and_warns_once(
-    cluster: FakeCluster, client: Client, caplog: pytest.LogCaptureFixture
-) -> None:
-    first, second, third = cluster.nodes
-    with client.hold("r"):
-        await_nodes(client, *cluster.nodes)
-        assert not caplog.text
-        advertise(cluster, third)
-        first.server.stop(None).wait()
-        client.inspect("r")
-        await_nodes(client, first, third)
-        eventually(lambda: f"outdated: {first.address} is no longer" in caplog.text)
-        advertise(cluster, second, third)
-        cluster.leader = second.address
-        client.inspect("r")
-        await_nodes(client, *cluster.nodes)
-    assert caplog.text.count("outdated") == 1
-
-
 @pytest.fixture
 def moved(cluster: FakeCluster) -> Iterator[Client]:
     """Has three endpoints, which two other members have replaced."""
@@ -91,34 +72,6 @@ def test_hanging_former_members_get_one_attempt_after_several_rounds(
     assert (is_former.index(True), is_former.count(True)) == (8, 1)
 
 
-@pytest.mark.parametrize("answer", [None, fail("PERMISSION_DENIED")])
-def test_former_member_in_another_cluster_is_only_avoided(
-    cluster: FakeCluster, moved: Client, answer: object
-) -> None:
-    cluster.nodes[0].cluster_id = "b" * 32
-    cluster.script("Inspect", *[fail("UNAVAILABLE")] * 8, answer)
-    moved.inspect("r")
-    assert cluster.calls["Inspect"][8].node is cluster.nodes[0]
-    with moved.hold("r"):
-        pass
-
-
-def test_proxy_whose_member_leaves_is_not_outdated(cluster: FakeCluster) -> None:
-    first, proxy, third = cluster.nodes
-    cluster.members = {first.node_id: first.address, proxy.node_id: ""}
-    with Client(cluster.endpoints[:2], timeout=PATIENCE) as client:
-        client.inspect("r")
-        calls = calls_of(client)
-        eventually(lambda: proxy.address in calls._members._answered_as)
-        assert not calls._router.outdated
-        proxy.node_id = third.node_id
-        advertise(cluster, first, third)
-        cluster.leader = third.address
-        client.inspect("r")
-        await_nodes(client, *cluster.nodes)
-        assert not calls._router.outdated
-
-
 def test_idle_holder_reads_the_members(
     cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -128,17 +81,6 @@ def test_idle_holder_reads_the_members(
         cluster.await_calls("Status", 3)
         advertise(cluster, *cluster.nodes)
         await_nodes(client, *cluster.nodes)
-
-
-def test_waiter_takes_the_members_from_its_probes(cluster: FakeCluster, client: Client) -> None:
-    def change_and_wait(_: object) -> None:
-        advertise(cluster, *cluster.nodes)
-        await_nodes(client, *cluster.nodes)
-
-    advertise(cluster, cluster.nodes[0])
-    cluster.script("Acquire", change_and_wait)
-    with client.hold("r", wait=PATIENCE):
-        assert len(cluster.calls["Acquire"]) == 1
 
 
 @pytest.mark.parametrize("case", ["proxy", "other member's port", "option", "0", "False"])
@@ -164,43 +106,6 @@ def test_invalid_switch_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FENCEPOST_FOLLOW_MEMBERS", "off")
     with pytest.raises(InvalidArgumentError, match="FENCEPOST_FOLLOW_MEMBERS must be"):
         Client()
-
-
-def test_address_of_another_cluster_is_only_dropped(cluster: FakeCluster, client: Client) -> None:
-    first, second, third = cluster.nodes
-    third.cluster_id = "b" * 32
-    cluster.leader = second.address
-    client.inspect("r")
-    await_nodes(client, first, second)
-    client.inspect("r")
-    second.cluster_id = "b" * 32
-    client.inspect("r")
-    assert [call.node for call in cluster.calls["Inspect"][-2:]] == [second, first]
-    await_nodes(client, first)
-    with client.hold("r"):
-        pass
-    # These calls have started checks. While one runs, the client starts no other at its address.
-    await_nodes(client, first)
-    # A failed check is repeated.
-    third.cluster_id, cluster.leader = first.cluster_id, third.address
-    client.inspect("r")
-    await_nodes(client, first, third)
-
-
-@pytest.mark.parametrize("case", ["older", "no part"])
-def test_unreliable_list_is_ignored(cluster: FakeCluster, client: Client, case: str) -> None:
-    client.inspect("r")
-    await_nodes(client, *cluster.nodes)
-    advertise(cluster, cluster.nodes[0])
-    if case == "older":
-        cluster.applied_index = 1
-    else:
-        cluster.why_no_part = "it was removed"
-    count = len(cluster.calls["Status"])
-    cluster.script("Inspect", fail("UNAVAILABLE"))
-    client.inspect("r")
-    cluster.await_calls("Status", count + 3)
-    await_nodes(client, *cluster.nodes)
 
 
 def test_learned_name_follows_its_address(

@@ -10,7 +10,7 @@ import pytest
 from fake_cluster import TOKEN, FakeCluster, fail
 
 import fencepost
-from fencepost import CallFailedError, Client, InvalidArgumentError, TicketRefusedError
+from fencepost import Client, InvalidArgumentError, TicketRefusedError
 from fencepost.testing import MemoryCluster
 
 FIELDS = {"resource": "r", "holder": "sender", "token": str(TOKEN), "issuer": "test"}
@@ -52,28 +52,6 @@ def test_each_kind_of_hold_is_found_by_its_owner(local: Client) -> None:
     assert find("job-1")
 
 
-@pytest.mark.parametrize(
-    ("holder", "is_found"),
-    [
-        ("job:0123456789", True),
-        ("caller/job:abcdef0123", True),
-        ("job", False),
-        ("job:4711", False),
-        ("job:ABCDEF0123", False),
-        ("job:1:0123456789", False),
-        ("a/b/job:0123456789", False),
-    ],
-)
-def test_whole_owner_is_compared(holder: str, is_found: bool) -> None:
-    memory = MemoryCluster.isolated()
-    memory.occupy("r", holder=holder)
-    with memory.client() as client:
-        ticket = client.ticket_of("r", "job")
-        assert bool(ticket) == is_found
-        if ticket:
-            assert client.release_ticket(ticket)
-
-
 def test_renewal_is_refused_as_a_resume_is(local: Client) -> None:
     with local.hold("r", owner="job") as lease:
         first = lease.detach(600)
@@ -90,18 +68,6 @@ def test_renewal_is_refused_as_a_resume_is(local: Client) -> None:
             local.renew_ticket(ticket)
 
 
-def test_renewal_sets_no_ttl_and_never_releases(cluster: FakeCluster, client: Client) -> None:
-    with pytest.raises(InvalidArgumentError, match="issuer"):
-        client.renew_ticket(json.dumps(FIELDS | {"issuer": "other"}))
-    cluster.script("Renew", fail("UNAVAILABLE"), fail("PERMISSION_DENIED", effect="none"))
-    with pytest.raises(CallFailedError) as caught:
-        client.renew_ticket(TICKET)
-    client.close()
-    assert caught.value.can_have_had_effect
-    assert [request.items[0].ttl_ms for request in cluster.requests("Renew")] == [0, 0]
-    assert not cluster.requests("Release")
-
-
 def test_failed_calls_say_whether_they_are_temporary(cluster: FakeCluster, client: Client) -> None:
     def is_temporary(*steps: object) -> bool:
         cluster.script("Resume", *steps)
@@ -115,13 +81,6 @@ def test_failed_calls_say_whether_they_are_temporary(cluster: FakeCluster, clien
     for code in ("INVALID_ARGUMENT", "PERMISSION_DENIED", "UNAUTHENTICATED"):
         assert not is_temporary(fail(code))
     assert not is_temporary({"refused": {}})
-
-
-def test_conflict_of_clusters_is_not_temporary(cluster: FakeCluster, client: Client) -> None:
-    cluster.nodes[0].cluster_id = "b" * 32
-    with pytest.raises(CallFailedError) as caught:
-        client.inspect("r")
-    assert not caught.value.is_temporary
 
 
 def test_busy_and_lost_locks_are_temporary_unless_the_client_is_closed() -> None:

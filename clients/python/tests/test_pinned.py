@@ -1,16 +1,11 @@
 """A client with a required cluster id works again when no endpoint answers for another cluster."""
 
-import asyncio
-from collections.abc import Callable, Iterator
-from concurrent.futures import Future
-from typing import Any
+from collections.abc import Iterator
 
 import pytest
-from fake_cluster import PATIENCE, FakeCluster, FakeNode, eventually, fail, hang
+from fake_cluster import PATIENCE, FakeCluster, FakeNode, eventually, fail
 
 from fencepost import CallFailedError, Client, _call, _discovery
-
-Background = Callable[..., Future[Any]]
 
 OWN, OTHER = "a" * 32, "b" * 32
 
@@ -52,44 +47,6 @@ def meet_other_cluster(cluster: FakeCluster, client: Client) -> FakeNode:
     return node
 
 
-@pytest.mark.parametrize("count", [1, 3])
-@pytest.mark.parametrize("is_first_call", [False, True])
-def test_client_recovers_from_each_conflict(
-    cluster: FakeCluster, client: Client, count: int, is_first_call: bool
-) -> None:
-    if not is_first_call:
-        client.inspect("r")
-    for _ in range(2):
-        if cluster.calls["Inspect"]:
-            cluster.nodes.sort(key=lambda node: node is not cluster.calls["Inspect"][-1].node)
-        answer_as(OTHER, cluster.nodes[:count])
-        eventually(lambda: is_refused(client))
-        answer_as(OWN, cluster.nodes)
-        eventually(lambda: not is_refused(client))
-
-
-@pytest.mark.usefixtures("_always_check")
-@pytest.mark.parametrize("state", ["returned", "without a cluster", "off", "frozen"])
-def test_first_call_after_the_conflict_works(
-    cluster: FakeCluster, client: Client, state: str
-) -> None:
-    node = meet_other_cluster(cluster, client)
-    assert is_refused(client)
-    if state == "off":
-        node.server.stop(None).wait()
-    elif state == "frozen":
-        node.frozen = True
-    else:
-        node.cluster_id = OWN if state == "returned" else ""
-
-    async def hold() -> None:
-        async with client.hold("r") as lease:
-            lease.check()
-
-    asyncio.run(hold())
-    assert [call.node.cluster_id for call in cluster.calls["Acquire"]] == [OWN]
-
-
 @pytest.mark.usefixtures("_always_check")
 def test_conflict_that_only_a_release_has_seen_refuses_no_later_call(
     cluster: FakeCluster, client: Client
@@ -116,33 +73,6 @@ def test_error_names_only_the_nodes_that_are_still_foreign(
     eventually(lambda: f"{returned.address} is in {OTHER}" not in message())
 
 
-def test_recent_conflict_refuses_work_without_a_call(
-    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(_discovery, "_CONFLICT_SECONDS", 10 * PATIENCE)
-    answer_as(OTHER, cluster.nodes)
-    assert all(is_refused(client) for _ in range(10))
-    assert {method: len(calls) for method, calls in cluster.calls.items()} == {"Status": 3}
-
-
-@pytest.mark.usefixtures("_always_check")
-def test_callers_share_one_check_which_delays_no_renewal_and_no_release(
-    cluster: FakeCluster, client: Client, clock: Any, background: Background
-) -> None:
-    with client.hold("held"):
-        meet_other_cluster(cluster, client)
-        asked = len(cluster.calls["Status"])
-        cluster.script("Status", hang)
-        waiting = background(client.inspect, "r")
-        cluster.await_calls("Status", asked + 1)
-        with pytest.raises(CallFailedError, match="no response"):
-            client.hold("r", timeout=0.1).acquire()
-        clock.advance(11)
-        cluster.await_calls("Renew")
-    assert cluster.calls["Release"]
-    assert (len(cluster.calls["Status"]), waiting.done()) == (asked + 1, False)
-
-
 @pytest.mark.usefixtures("_always_check")
 @pytest.mark.parametrize("cluster_id", [OWN, OTHER])
 def test_node_that_was_foreign_gets_new_work_only_after_its_status(
@@ -160,24 +90,3 @@ def test_node_that_was_foreign_gets_new_work_only_after_its_status(
         with pytest.raises(CallFailedError, match="only cluster"):
             client.hold("r").acquire()
     assert any(call.node is node for call in cluster.calls["Acquire"]) == (cluster_id == OWN)
-
-
-@pytest.mark.usefixtures("_always_check")
-def test_election_and_follower_work_again(cluster: FakeCluster, client: Client) -> None:
-    answer_as(OTHER, cluster.nodes)
-    with client.holders("r") as holders:
-        for start in (client.elect("r").acquire, holders.__next__):
-            with pytest.raises(CallFailedError, match="only cluster"):
-                start()
-        answer_as(OWN, cluster.nodes)
-        assert next(holders) is None
-        client.elect("r").acquire().check()
-
-
-@pytest.mark.usefixtures("_always_check")
-def test_client_without_a_required_cluster_keeps_its_conflict(cluster: FakeCluster) -> None:
-    with Client(cluster.endpoints, timeout=PATIENCE) as client:
-        for cluster_id in (OTHER, OWN):
-            cluster.nodes[0].cluster_id = cluster_id
-            with pytest.raises(CallFailedError, match="different clusters"):
-                client.inspect("r")

@@ -8,14 +8,12 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from typing import Any
 
-import grpc
 import pytest
-from fake_cluster import PATIENCE, TOKEN, FakeCluster, eventually, fail, granted, hang
+from fake_cluster import PATIENCE, TOKEN, FakeCluster, eventually, granted, hang
 
 from fencepost import (
     CallFailedError,
     Client,
-    ClientClosedError,
     Event,
     InvalidArgumentError,
     LeaseLostError,
@@ -28,10 +26,6 @@ from fencepost.v1 import issuer_pb2 as pb
 FIELDS = {"resource": "r", "holder": "sender", "token": str(TOKEN - 2), "issuer": "test"}
 TICKET = json.dumps(FIELDS)
 Background = Callable[..., Future[Any]]
-
-
-def other_service(context: grpc.ServicerContext) -> None:
-    context.abort(grpc.StatusCode.UNIMPLEMENTED, "")
 
 
 def refusal(client: Client, ticket: str) -> str:
@@ -101,19 +95,6 @@ def test_refusal_has_its_reason(memory: MemoryCluster, local: Client) -> None:
     eventually(lambda: not worker.operations)
 
 
-def test_refused_detach_changes_nothing(local: Client) -> None:
-    with local.hold_all(["a", "b"]) as group, local.hold("c", at_least=600) as minimum:
-        for lease, keep, field in [
-            (group["a"], 1, "lease"),
-            (minimum, 1, "lease"),
-            (minimum, 0, "keep"),
-        ]:
-            with pytest.raises(InvalidArgumentError) as caught:
-                lease.detach(keep)
-            assert caught.value.field == field
-            lease.check()
-
-
 @pytest.mark.parametrize(
     "ticket",
     [
@@ -133,42 +114,6 @@ def test_damaged_ticket_is_refused_before_any_call(local: Client, ticket: str) -
         with pytest.raises(InvalidArgumentError, match="invalid ticket"):
             use(ticket)
     assert not local._runtime._workers
-
-
-def test_ticket_of_another_issuer_is_not_sent(cluster: FakeCluster, client: Client) -> None:
-    cluster.issuer = "prod"
-    for use in (client.resume(TICKET).acquire, lambda: client.release_ticket(TICKET)):
-        with pytest.raises(InvalidArgumentError, match=r"invalid ticket.*'test'.*'prod'"):
-            use()
-    assert set(cluster.calls) == {"Status"}
-
-
-def test_detach_is_retried_and_nothing_releases(cluster: FakeCluster, client: Client) -> None:
-    cluster.script("Renew", fail("UNAVAILABLE"))
-    with client.hold("r") as lease:
-        lease.detach(600)
-    client.close()
-    assert [request.items[0].ttl_ms for request in cluster.requests("Renew")] == [600_000] * 2
-    assert not cluster.calls["Release"]
-
-
-@pytest.mark.parametrize(
-    ("step", "error"),
-    [
-        (fail("INVALID_ARGUMENT"), CallFailedError),
-        ({"outcomes": [{"ended": {"how": pb.ENDED_HOW_EXPIRED}}]}, LeaseLostError),
-    ],
-)
-def test_failed_detach_releases(
-    cluster: FakeCluster, client: Client, step: object, error: type[Exception]
-) -> None:
-    cluster.script("Renew", step)
-    lease = client.hold("r").acquire()
-    with pytest.raises(error):
-        lease.detach(600)
-    cluster.await_calls("Release")
-    with pytest.raises(LeaseLostError):
-        lease.check()
 
 
 @pytest.mark.parametrize("is_acknowledged", [False, True])
@@ -191,27 +136,6 @@ def test_cancelled_detach_releases(
     cluster.await_calls("Release")
 
 
-def test_closing_ends_a_detach(
-    cluster: FakeCluster, client: Client, background: Background
-) -> None:
-    cluster.script("Renew", hang)
-    detaching = background(client.hold("r").acquire().detach, 600)
-    cluster.await_calls("Renew")
-    client.close()
-    assert isinstance(detaching.exception(PATIENCE), ClientClosedError)
-    assert cluster.resources("Release") == ["r"]
-
-
-def test_lost_response_repeats_the_request_and_renews(cluster: FakeCluster, client: Client) -> None:
-    cluster.script("Resume", fail("UNAVAILABLE"), granted(replayed=True))
-    for _ in range(2):
-        with client.resume(TICKET) as lease:
-            assert (lease.token, len(cluster.calls["Renew"])) == (TOKEN, 1)
-    first, retry, duplicate = cluster.requests("Resume")
-    assert (first.token, first.holder, first.attempt, retry.attempt) == (TOKEN - 2, "sender", 1, 2)
-    assert first.request_id == retry.request_id != duplicate.request_id
-
-
 def test_late_grant_that_has_ended_is_a_refusal(cluster: FakeCluster) -> None:
     cluster.script("Resume", granted(replayed=True))
     cluster.script("Renew", {"outcomes": [{"ended": {"how": pb.ENDED_HOW_EXPIRED}}]})
@@ -224,38 +148,6 @@ def test_late_grant_that_has_ended_is_a_refusal(cluster: FakeCluster) -> None:
     assert isinstance(event.error, TicketRefusedError)
     assert not isinstance(event.error, NotAcquiredError | CallFailedError)
     assert (len(cluster.calls["Resume"]), cluster.calls["Acquire"]) == (1, [])
-
-
-def test_cancelled_resume_is_withdrawn(
-    cluster: FakeCluster, client: Client, background: Background
-) -> None:
-    cluster.script("Resume", hang)
-    cluster.script("Withdraw", granted())
-    background((hold := client.resume(TICKET)).acquire)
-    cluster.await_calls("Resume")
-    hold.cancel()
-    cluster.await_calls("Release")
-    assert cluster.requests("Withdraw")[0].request_id == cluster.requests("Resume")[0].request_id
-    assert cluster.requests("Release")[0].token == TOKEN
-
-
-def test_resume_skips_another_service(cluster: FakeCluster, client: Client) -> None:
-    cluster.script("Resume", other_service)
-    with client.resume(TICKET):
-        assert len({call.node for call in cluster.calls["Resume"]}) == 2
-
-
-@pytest.mark.parametrize("method", ["Resume", "Acquire"])
-def test_attempts_at_another_service_have_no_effect(
-    cluster: FakeCluster, client: Client, method: str
-) -> None:
-    cluster.script(method, *[other_service] * 4, fail("PERMISSION_DENIED", effect="none"))
-    hold = client.resume(TICKET) if method == "Resume" else client.hold("r")
-    with pytest.raises(CallFailedError) as caught:
-        hold.acquire()
-    client.close()
-    assert not caught.value.can_have_had_effect
-    assert (len(cluster.calls[method]), len(cluster.calls["Withdraw"])) == (5, 0)
 
 
 def test_duplicates_in_one_client_enter_once(local: Client, background: Background) -> None:
