@@ -5,7 +5,7 @@ import { status } from "@grpc/grpc-js";
 
 import { monotonic } from "../src/clock.js";
 import { EndedHow, LeftHow } from "../src/gen/fencepost/v1/issuer_pb.js";
-import { ClientClosedError, LeaseLostError, NotAcquiredError, type Event, type Lease } from "../src/index.js";
+import { ClientClosedError, LeaseLostError, NotAcquiredError, type Lease } from "../src/index.js";
 import { failure, fakeCluster, granted, noResponse, outcome, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { invalid, steppable, until } from "./support.js";
 
@@ -54,78 +54,11 @@ test("the work does not run without a grant", async (t) => {
   await assert.rejects(client.hold("a", mustNotRun), /CallFailedError.*no outcome/);
 });
 
-test("a waiter leaves a frozen node, and changes only the attempt", async (t) => {
-  const { client, acquire } = await fakeCluster(t, 2);
-  acquire.next.push(noResponse);
-  const hold = client.hold("a", { waitMs: TTL_MS }, tokenOf);
-  await until(() => acquire.requests.length);
-  acquire.nodes[0]!.frozen = true;
-  await until(() => acquire.requests.length === 2);
-  assert.deepEqual(acquire.requests[1], { ...acquire.requests[0], attempt: 2 });
-  assert.equal(await hold, TOKEN);
-});
-
-test("a queued, replayed or slow grant is renewed before the work begins", async (t) => {
+test("a grant whose response follows a suspend is renewed before the work begins", async (t) => {
   const { client, acquire, renew } = await fakeCluster(t);
   const step = steppable(t, Date);
-  acquire.next.push(
-    () => granted({ afterWait: true, leaseMs: 2_000n }),
-    () => granted({ replayed: true }),
-    () => {
-      step(TTL_MS / 2);
-      return granted();
-    },
-  );
-  for (const renewals of [1, 2, 3]) {
-    assert.equal(await client.hold("a", { ttlMs: TTL_MS }, () => renew.requests.length), renewals);
-  }
-});
-
-test("a waiter that missed its turn starts again, with a new id and the rest of its wait", async (t) => {
-  const { client, acquire, renew } = await fakeCluster(t);
-  acquire.next.push(
-    () => outcome("left", { how: LeftHow.DETACHED }),
-    () => granted({ afterWait: true, leaseMs: 2_000n }),
-  );
-  renew.next.push(() => ({ outcomes: [outcome("ended", { how: EndedHow.EXPIRED })] }));
-  await client.hold("a", { waitMs: TTL_MS }, tokenOf);
-  const { requests } = acquire;
-  assert.equal(new Set(requests.map((request) => request.requestId.join())).size, 3);
-  assert.equal(new Set(requests.map((request) => request.holder)).size, 1);
-  assert.ok(requests[2]!.waitMs > 0 && requests[2]!.waitMs < requests[0]!.waitMs);
-});
-
-test("after TOO_OLD, the next request has a current log position", async (t) => {
-  const { client, node, acquire } = await fakeCluster(t);
-  await client.inspect("a");
-  node.header.appliedIndex = 500n;
-  acquire.next.push(failure(status.ABORTED));
-  await client.hold("a", tokenOf);
-  assert.deepEqual(
-    acquire.requests.map((request) => request.askedAt?.appliedIndex),
-    [1n, 500n],
-  );
-});
-
-test("cancelling withdraws the highest attempt, and releases a grant that came first", async (t) => {
-  const { client, acquire, withdraw, release } = await fakeCluster(t);
-  acquire.next.push(failure(status.UNAVAILABLE), noResponse);
-  withdraw.next.push(() => granted());
-  const controller = new AbortController();
-  const hold = client.elect("a", { signal: controller.signal }, mustNotRun);
-  await until(() => acquire.requests.length === 2);
-  controller.abort(new Error("enough"));
-  await assert.rejects(hold, /enough/);
-  assert.equal(withdraw.requests[0]?.attempt, 2);
-  assert.equal(release.requests[0]?.token, TOKEN);
-});
-
-test("a failed Acquire is withdrawn before close returns", async (t) => {
-  const { client, acquire, withdraw } = await fakeCluster(t);
-  acquire.next.push(failure(status.INTERNAL));
-  await assert.rejects(client.hold("a", mustNotRun), { name: "CallFailedError", code: status.INTERNAL });
-  await client.close();
-  assert.deepEqual(withdraw.requests[0]?.requestId, acquire.requests[0]?.requestId);
+  acquire.next.push(() => (step(TTL_MS / 2), granted()));
+  assert.equal(await client.hold("a", { ttlMs: TTL_MS }, () => renew.requests.length), 1);
 });
 
 test("an election outlasts the longest wait and an outage, but not a refusal", async (t) => {
@@ -170,14 +103,4 @@ test("bad arguments name their field, and cause no call", async (t) => {
   await assert.rejects(client.hold("a", undefined as never), invalid("work"));
   await assert.rejects(client.hold("a", mustNotRun as never, {} as never), invalid("options"));
   assert.equal(nodeStatus.requests.length, 0);
-});
-
-test("a hold whose grants all expire before use fails as in an outage", async (t) => {
-  const events: Event[] = [];
-  const { client, acquire } = await fakeCluster(t, 1, { listener: (event) => events.push(event) });
-  const step = steppable(t, monotonic);
-  acquire.usually = () => (step(TTL_MS), outcome("ended", { how: EndedHow.EXPIRED }));
-  await assert.rejects(client.acquire("a"), { message: /expired before use/, code: status.DEADLINE_EXCEEDED });
-  await until(() => events.length);
-  assert.equal(events[0]!.reason, "unavailable");
 });

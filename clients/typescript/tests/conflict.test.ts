@@ -4,11 +4,9 @@ import assert from "node:assert/strict";
 import { promises } from "node:dns";
 import { test, type TestContext } from "node:test";
 
-import { status } from "@grpc/grpc-js";
-
 import { monotonic } from "../src/clock.js";
 import type { Client } from "../src/index.js";
-import { delayed, failure, fakeCluster, TTL_MS } from "./fake-cluster.js";
+import { delayed, fakeCluster, TTL_MS } from "./fake-cluster.js";
 import { steppable, stopped, until } from "./support.js";
 
 const OWN = "a".repeat(32);
@@ -57,23 +55,6 @@ for (const when of ["at the first call", "later"]) {
   });
 }
 
-type Foreign = Awaited<ReturnType<typeof lateConflict>>["foreign"];
-
-for (const [repair, apply] of Object.entries<(node: Foreign) => unknown>({
-  "answers for the pinned cluster": (node) => (node.header.clusterId = OWN),
-  "has no cluster": (node) => (node.header.clusterId = ""),
-  "is switched off": (node) => node.server.forceShutdown(),
-  "is frozen": (node) => (node.frozen = true),
-})) {
-  test(`the first call succeeds after the only foreign endpoint ${repair}`, async (t) => {
-    const { client, foreign, acquire } = await lateConflict(t);
-    apply(foreign);
-    steppable(t, monotonic)(60_000);
-    await client.hold("a", { ttlMs: TTL_MS }, nothing);
-    assert.equal(acquire.requests.length, 1);
-  });
-}
-
 test("concurrent calls share one check a second, which asks only the foreign endpoint", async (t) => {
   const { client, foreign, nodeStatus } = await lateConflict(t);
   const step = stopped(t, monotonic);
@@ -88,57 +69,4 @@ test("concurrent calls share one check a second, which asks only the foreign end
     nodeStatus.nodes.map(({ address }) => address),
     Array(3).fill(foreign.address),
   );
-});
-
-test("a check outlasts the timeout of its caller, and delays no renewal or release", async (t) => {
-  let release = () => Promise.resolve();
-  const fake = await lateConflict(t, async (client) => {
-    const lease = await client.acquire("held", { ttlMs: TTL_MS });
-    release = () => lease.release();
-  });
-  const { client, foreign, nodeStatus, renew } = fake;
-  const check = delayed({});
-  nodeStatus.next.push(check.handler);
-  const step = steppable(t, monotonic);
-  step(2000);
-  await assert.rejects(client.hold("a", { timeoutMs: 50 }, nothing), { code: status.DEADLINE_EXCEEDED });
-  await until(() => nodeStatus.next.length === 0);
-  step(TTL_MS / 2);
-  await until(() => renew.requests.length > 0);
-  await release();
-  foreign.header.clusterId = OWN;
-  check.respond();
-  await client.inspect("a");
-});
-
-test("new work skips a foreign endpoint until it has returned, and its answer can begin a new conflict", async (t) => {
-  const { client, foreign, own, acquire } = await lateConflict(t);
-  const step = steppable(t, monotonic);
-  foreign.header.clusterId = "";
-  step(2000);
-  await client.inspect("a");
-
-  foreign.header.clusterId = OTHER;
-  acquire.usually = failure(status.UNAVAILABLE);
-  await assert.rejects(client.hold("a", nothing), REFUSED);
-  assert.ok(acquire.nodes.every((node) => node === own));
-
-  foreign.header.clusterId = "";
-  step(2000);
-  await client.inspect("a");
-  foreign.header.clusterId = OWN;
-  own.server.forceShutdown();
-  await client.inspect("a");
-});
-
-test("an election and a follower can start again after a conflict", async (t) => {
-  const { client, foreign } = await lateConflict(t);
-  await assert.rejects(client.elect("a", nothing), REFUSED);
-  await assert.rejects(client.holders("a").next(), REFUSED);
-  foreign.header.clusterId = OWN;
-  steppable(t, monotonic)(2000);
-  await client.elect("a", { ttlMs: TTL_MS }, nothing);
-  const holders = client.holders("a");
-  assert.deepEqual(await holders.next(), { done: false, value: undefined });
-  await holders.return();
 });

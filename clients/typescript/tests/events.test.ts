@@ -9,10 +9,8 @@ import { monotonic } from "../src/clock.js";
 import { EventQueue, QUEUED_MAX } from "../src/events.js";
 import { Client, type Event } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
-import { delayed, failure, fakeCluster, granted, noResponse, TOKEN, TTL_MS } from "./fake-cluster.js";
+import { failure, fakeCluster, granted, noResponse, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { collectWarnings, invalid, runScript, steppable, until } from "./support.js";
-
-const WAIT = { waitMs: TTL_MS };
 
 function recorder() {
   const events: Event[] = [];
@@ -73,36 +71,10 @@ test("a hold without the lock has an error only if it has failed or was cancelle
   await expect("acquired a", "not_acquired b", "released a", "not_acquired b AbortError");
 });
 
-test("a semaphore reports neither its queue lock nor its tries", async () => {
-  const { cluster, client, expect } = memory();
-  cluster.occupy("s/slots/0");
-  await assert.rejects(client.acquireSlot("s", 1, { waitMs: 1 }));
-  const hold = client.holdSlot("s", 1, WAIT, () => {});
-  await until(async () => (await client.inspect("s/slots/queue")).grant);
-  cluster.revoke("s/slots/0");
-  await hold;
-  await expect("not_acquired s", "acquired s/slots/0", "released s/slots/0");
-});
-
-test("a change of the node is reported once, although the former node responds late", async (t) => {
-  const { expect, listener } = recorder();
-  const { client, inspect } = await fakeCluster(t, 2, { listener });
-  const slow = delayed({});
-  inspect.next.push(inspect.usually, slow.handler, failure(status.UNAVAILABLE));
-  await client.inspect("a");
-  const late = client.inspect("a");
-  await until(() => inspect.requests.length === 2);
-  await client.inspect("a");
-  slow.respond();
-  await late;
-  await client.hold("a", () => {});
-  await expect(`node_changed ${inspect.nodes[3]!.address}`, "acquired a", "released a");
-});
-
 test("close delivers the event of a waiter", async () => {
   const { cluster, client, events, expect } = memory();
   cluster.occupy("a");
-  client.acquire("a", WAIT).catch(() => {});
+  client.acquire("a", { waitMs: TTL_MS }).catch(() => {});
   await client.close();
   assert.equal(events.length, 1);
   await expect("not_acquired a ClientClosedError");

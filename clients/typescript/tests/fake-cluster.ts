@@ -50,11 +50,6 @@ export function failure(code: status, info: Record<string, string> = {}, reason 
 
 export const recall = failure(status.UNAVAILABLE, { effect: "unknown", retry_after_ms: "0" }, "UNKNOWN_OUTCOME");
 
-/** A handler that fails without an ErrorInfo, as a proxy does. */
-export function rateLimited(): never {
-  throw Object.assign(new Error("too many requests"), { code: status.RESOURCE_EXHAUSTED });
-}
-
 /** Returns a handler, and the function that lets it respond. */
 export function delayed<T>(response: T) {
   let respond = () => {};

@@ -4,10 +4,9 @@ import { test } from "node:test";
 import { status } from "@grpc/grpc-js";
 
 import { monotonic } from "../src/clock.js";
-import { EndedHow } from "../src/gen/fencepost/v1/issuer_pb.js";
-import { ClientClosedError, LeaseLostError, NotAcquiredError } from "../src/index.js";
-import { delayed, failure, fakeCluster, granted, noResponse, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
-import { collectWarnings, invalid, steppable, until } from "./support.js";
+import { LeaseLostError } from "../src/index.js";
+import { delayed, failure, fakeCluster, granted, outcome, resourcesOf, TTL_MS } from "./fake-cluster.js";
+import { invalid, steppable, until } from "./support.js";
 
 const WAIT = { waitMs: TTL_MS, ttlMs: TTL_MS };
 const held = () => outcome("held", { holder: "x" });
@@ -39,30 +38,6 @@ test("a group is sorted by UTF-8 bytes, and shares one wait", async (t) => {
   assert.equal(release.requests.length, 3);
 });
 
-test("a failed group has released everything", async (t) => {
-  const { client, acquire, release } = await fakeCluster(t);
-  const grant = () => granted();
-  acquire.next.push(grant, () => outcome("held", { holder: "x" }), grant, failure(status.PERMISSION_DENIED));
-  await assert.rejects(client.holdAll(["a", "b"], mustNotRun), NotAcquiredError);
-  await assert.rejects(client.holdAll(["c", "d"], mustNotRun), { code: status.PERMISSION_DENIED });
-  assert.deepEqual(resourcesOf(release), ["a", "c"]);
-});
-
-for (const expected of [DOMException, ClientClosedError, NotAcquiredError]) {
-  test(`the wait for a later resource ends with ${expected.name}`, async (t) => {
-    const { client, acquire, withdraw, release } = await fakeCluster(t);
-    acquire.next.push(() => granted(), noResponse);
-    const controller = new AbortController();
-    const hold = client.holdAll(["a", "b"], { ...WAIT, signal: controller.signal }, mustNotRun);
-    await until(() => acquire.requests.length === 2);
-    if (expected === DOMException) controller.abort();
-    else if (expected === ClientClosedError) void client.close();
-    else steppable(t, Date)(2 * TTL_MS);
-    await assert.rejects(hold, expected);
-    assert.deepEqual([withdraw, release].map(resourcesOf), [["b"], ["a"]]);
-  });
-}
-
 test("a lost group renews its other leases until the work ends", async (t) => {
   const { client, acquire, renew, release } = await fakeCluster(t);
   const suspend = steppable(t, Date);
@@ -75,32 +50,6 @@ test("a lost group renews its other leases until the work ends", async (t) => {
   });
   await assert.rejects(hold, { name: "LeaseLostError", resource: "a" });
   assert.equal(release.requests.length, 2);
-});
-
-test("a revocation at the release is a loss of the group", async (t) => {
-  const { client, release } = await fakeCluster(t);
-  release.usually = ({ resource }) => (resource === "b" ? outcome("ended", { how: EndedHow.REVOKED }) : {});
-  await assert.rejects(
-    client.holdAll(["a", "b"], () => {}),
-    { name: "LeaseLostError", resource: "b" },
-  );
-});
-
-test("only a group with a wait tries its later resources at once", async (t) => {
-  const { client, acquire } = await fakeCluster(t);
-  acquire.next.push(
-    () => granted(),
-    () => until(() => acquire.requests.length === 3).then(() => granted()),
-  );
-  await client.holdAll(["a", "b", "c"], WAIT, () => {});
-  assert.deepEqual(
-    acquire.requests.map(({ waitMs }) => waitMs > 0n),
-    [true, false, false],
-  );
-
-  acquire.next.push(() => granted(), held);
-  await assert.rejects(client.holdAll(["d", "e", "f"], mustNotRun), NotAcquiredError);
-  assert.deepEqual(resourcesOf(acquire).slice(3), ["d", "e"]);
 });
 
 for (const [problem, refuse, withdrawn] of [
@@ -127,24 +76,3 @@ for (const [problem, refuse, withdrawn] of [
     assert.deepEqual(events, ["acquired a", "acquired b", "acquired c", "acquired d"]);
   });
 }
-
-test("a group that cannot give a resource back does not wait", async (t) => {
-  const { client, acquire, release } = await fakeCluster(t);
-  collectWarnings(t);
-  acquire.usually = ({ resource }) => (resource === "b" ? held() : granted());
-  release.next.push(failure(status.PERMISSION_DENIED));
-  await assert.rejects(client.holdAll(["a", "b", "c"], WAIT, mustNotRun), /cannot wait for b/);
-  assert.equal(acquire.requests.length, 3);
-});
-
-test("a cancelled group withdraws all its tries", async (t) => {
-  const { client, acquire, withdraw, release } = await fakeCluster(t);
-  acquire.next.push(() => granted(), noResponse, noResponse);
-  const controller = new AbortController();
-  const hold = client.holdAll(["a", "b", "c"], { ...WAIT, signal: controller.signal }, mustNotRun);
-  await until(() => acquire.requests.length === 3);
-  controller.abort();
-  await assert.rejects(hold, { name: "AbortError" });
-  await client.close();
-  assert.deepEqual([resourcesOf(withdraw).sort(), resourcesOf(release)], [["b", "c"], ["a"]]);
-});

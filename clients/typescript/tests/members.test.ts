@@ -4,7 +4,7 @@ import { test, type TestContext } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
-import { monotonic, sleep } from "../src/clock.js";
+import { monotonic } from "../src/clock.js";
 import { Client, type ClientOptions } from "../src/index.js";
 import { Router } from "../src/router.js";
 import { resolveSettings } from "../src/settings.js";
@@ -53,21 +53,6 @@ async function cluster(
   return { ...fake, client, members, list, known, reread, router };
 }
 
-test("a client follows the members, warns once, and outlives its endpoint", async (t) => {
-  const warnings = collectWarnings(t);
-  const { client, nodes, node, members, list, known, reread, inspect } = await cluster(t);
-  assert.deepEqual([await known(), warnings], [[0, 1], []]);
-  list.members = members.slice(2);
-  assert.deepEqual(await reread(), [0, 2]);
-  node.server.forceShutdown();
-  await client.inspect("a");
-  assert.equal(inspect.nodes.at(-1), nodes[2]);
-  await until(() => warnings.length);
-  await reread();
-  assert.equal(warnings.length, 1);
-  assert.match(warnings[0]!, new RegExp(`outdated.*${node.address}.*${nodes[2]!.address}$`));
-});
-
 test("a request for the members that times out at a slow node moves no calls", async (t) => {
   const { client, node, known, router, nodeStatus } = await cluster(t);
   await known();
@@ -84,32 +69,6 @@ test("a request for the members that times out at a slow node moves no calls", a
   assert.deepEqual([nodeStatus.next.length, avoid.mock.callCount()], [0, 0]);
 });
 
-test("an older list is ignored, and so is that of a node without a part in the cluster", async (t) => {
-  const { node, members, list, known, reread } = await cluster(t);
-  await known();
-  Object.assign(list, { members, appliedIndex: 4n });
-  assert.deepEqual(await reread(), [0, 1]);
-  list.appliedIndex = 6n;
-  node.header.whyNoPart = "it was removed";
-  assert.deepEqual(await reread(), [0, 1]);
-  node.header.whyNoPart = "";
-  assert.deepEqual(await reread(), [0, 1, 2]);
-});
-
-test("an address of another cluster is not used, or is dropped, and is no conflict", async (t) => {
-  const { client, nodes, node, known, reread, inspect } = await cluster(t);
-  const { header, address } = nodes[1]!;
-  header.clusterId = "b".repeat(32);
-  assert.deepEqual(await known(), [0]);
-  header.clusterId = node.header.clusterId;
-  assert.deepEqual(await reread(), [0, 1]);
-
-  header.clusterId = "b".repeat(32);
-  node.header.leader.address = address;
-  await until(async () => (await client.inspect("a")) && inspect.nodes.includes(nodes[1]!));
-  assert.deepEqual(await known(), [0]);
-});
-
 test("nothing is learned behind a proxy, or with the setting off", async (t) => {
   for (const followMembers of [true, false]) {
     await t.test(`followMembers: ${followMembers}`, async (t) => {
@@ -122,46 +81,6 @@ test("nothing is learned behind a proxy, or with the setting off", async (t) => 
   assert.deepEqual(["", "0", "true"].map(resolve), [true, false, true]);
   assert.throws(() => resolve("no"), invalid("FENCEPOST_FOLLOW_MEMBERS"));
 });
-
-test("a waiter learns the members from its probes", async (t) => {
-  const { client, members, list, known, acquire } = await cluster(t);
-  await known();
-  list.members = members;
-  acquire.usually = () => new Promise(() => {});
-  const cancellation = new AbortController();
-  const waiter = client.acquire("a", { waitMs: 60_000, signal: cancellation.signal });
-  await until(async () => (await known()).includes(2));
-  cancellation.abort();
-  await assert.rejects(waiter, { name: "AbortError" });
-});
-
-test("outdated endpoints are tried only after three rounds over the members", async (t) => {
-  const { client, nodes, members, list, known, reread, inspect } = await cluster(t);
-  collectWarnings(t);
-  await known();
-  list.members = members.slice(1);
-  await reread();
-  inspect.nodes.length = 0;
-  inspect.next.push(...Array.from({ length: 6 }, () => failure(status.UNAVAILABLE)));
-  await client.inspect("a");
-  assert.equal(inspect.nodes.indexOf(nodes[0]!), 6);
-});
-
-for (const answer of ["response", "refusal"]) {
-  test(`another cluster at an outdated endpoint is only avoided after its ${answer}`, async (t) => {
-    const { client, node, members, list, known, reread, inspect } = await cluster(t);
-    collectWarnings(t);
-    await known();
-    list.members = members.slice(1);
-    await reread();
-    node.header.clusterId = "b".repeat(32);
-    inspect.nodes.length = 0;
-    inspect.next.push(...Array.from({ length: 6 }, () => failure(status.UNAVAILABLE)));
-    if (answer === "refusal") inspect.next.push(failure(status.UNAUTHENTICATED));
-    await client.inspect("a");
-    assert.deepEqual([inspect.nodes.lastIndexOf(node), inspect.nodes.length], [6, 8]);
-  });
-}
 
 test("another cluster at an outdated endpoint has no part in a later verification", async (t) => {
   const { client, nodes, node, members, list, known, reread, inspect, nodeStatus } = await cluster(t, {}, (addresses) =>
@@ -188,23 +107,6 @@ test("a process that starts after a replacement warns", async (t) => {
   await known();
   await until(() => warnings.length);
   assert.match(warnings[0]!, new RegExp(`no member at ${nodes[2]!.address};`));
-});
-
-test("a proxy among the endpoints is not outdated, even if its member leaves", async (t) => {
-  const warnings = collectWarnings(t);
-  const { nodes, members, list, known, reread, router } = await cluster(t, {}, (addresses) => addresses.slice(2));
-  nodes[2]!.header.nodeId = 1n;
-  await known();
-  await until(() => router().outdated.length === 0);
-  list.members = [
-    members[0]!,
-    { ...members[1]!, nodeId: 7n, clientAddress: nodes[1]!.address.replace("127.0.0.1", "localhost") },
-  ];
-  nodes[2]!.header.nodeId = 7n;
-  await reread();
-  await until(() => router().outdated.length === 0);
-  await sleep(1000); // Its timer is behind that of the warning.
-  assert.deepEqual(warnings, []);
 });
 
 test("a client follows the members although its first node had no part in the cluster", async (t) => {

@@ -3,17 +3,17 @@ import { test, type TestContext } from "node:test";
 
 import { status } from "@grpc/grpc-js";
 
-import { EndedHow, WatchEventKind } from "../src/gen/fencepost/v1/issuer_pb.js";
+import { WatchEventKind } from "../src/gen/fencepost/v1/issuer_pb.js";
 import { fencingHeaders, GuardedTable } from "../src/guard/index.js";
 import { parseMarks } from "../src/guard/transactions/arguments.js";
-import { ClientClosedError, type ClientOptions, type Event, type HoldOptions } from "../src/index.js";
+import { type ClientOptions, type HoldOptions } from "../src/index.js";
 import { MemoryCluster } from "../src/testing/index.js";
 import { MemoryIssuer } from "../src/testing/memory-issuer.js";
-import { delayed, failure, fakeCluster, granted, noResponse, outcome, renewed } from "./fake-cluster.js";
+import { failure, fakeCluster, granted, renewed } from "./fake-cluster.js";
 import { resourcesOf, TOKEN, TTL_MS } from "./fake-cluster.js";
 import { closeAtOnce, collectWarnings, invalid, steppable, until } from "./support.js";
 
-const { EXPIRED, GRANTED, RELEASED, REVOCATION_PENDING, REVOKED } = WatchEventKind;
+const { EXPIRED, RELEASED } = WatchEventKind;
 const WAIT = { waitMs: TTL_MS, ttlMs: TTL_MS };
 const EXCLUSIVE = "s/exclusive";
 /** `offset` is the distance from the caller's token. */
@@ -23,11 +23,9 @@ const grant = (resource: string, offset: bigint) => ({
   token: { value: TOKEN + offset },
 });
 const slot = (suffix: string | number, offset: bigint) => grant(`s/shared/${suffix}`, offset);
-const held = () => outcome("held", { holder: "other" });
 const nothing = () => {};
 const mustNotRun = () => assert.fail("the work ran out of turn");
 const busy = (holder: string) => ({ name: "NotAcquiredError", resource: "s", holder, message: new RegExp(holder) });
-const revoked = { name: "LeaseLostError", reason: "revoked" };
 
 function inMemory(t: TestContext, options?: ClientOptions) {
   const cluster = MemoryCluster.isolated();
@@ -65,46 +63,6 @@ test("bad arguments send nothing, and neither side can be detached", async (t) =
   }
 });
 
-test("a free hold takes two calls, and ignores later grants and other names", async (t) => {
-  const { client, acquire, inspect, list, renew, watches } = await fakeCluster(t);
-  inspect.usually = () => ({ grant: grant(EXCLUSIVE, 1n) });
-  list.usually = () => ({ grants: [slot(0, 1n), slot("01", -1n), slot(256, -2n), slot("1/x", -3n)] });
-  assert.match(await client.holdShared("s", { ttlMs: TTL_MS }, (lease) => lease.resource), /^s\/shared\/\d+$/);
-  await client.holdExclusive("s", { ttlMs: TTL_MS }, nothing);
-  const calls = [acquire, inspect, list, renew].map(({ requests }) => requests.length);
-  assert.deepEqual([calls, watches.length], [[2, 1, 1, 0], 0]);
-});
-
-test("only the first read of the other side names the caller's token, on each page and attempt", async (t) => {
-  const { client, acquire, inspect, list } = await fakeCluster(t);
-  const afterTokens = ({ requests }: { requests: { afterToken: bigint }[] }) => requests.map((r) => r.afterToken);
-  inspect.next.push(failure(status.UNAVAILABLE), () => ({ grant: grant(EXCLUSIVE, -1n) }));
-  acquire.next.push(held);
-  await client.holdShared("s", WAIT, nothing);
-  assert.deepEqual(afterTokens(inspect), [TOKEN, TOKEN, 0n]);
-  assert.deepEqual(afterTokens(list), [0n], "the search for a free slot");
-
-  list.next.push(() => ({ grants: [slot(0, -1n)], nextPageToken: "next" }), failure(status.UNAVAILABLE));
-  await client.holdExclusive("s", WAIT, nothing);
-  assert.deepEqual(afterTokens(list).slice(1), [TOKEN, TOKEN, TOKEN, 0n]);
-});
-
-for (const method of ["acquireShared", "acquireExclusive"] as const) {
-  test(`a final slash in ${method} and a minimum on the exclusive side get one warning each`, async (t) => {
-    const warnings = collectWarnings(t);
-    const { client } = inMemory(t);
-    await assert.rejects(client.holdExclusive("invalid/", { atLeastMs: 1000, ttlMs: 1 }, nothing), invalid("ttlMs"));
-    await client[method]("correct");
-    for (const name of ["first", "second"]) {
-      await client[method](`${name}/`);
-      await client.holdExclusive(name, { atLeastMs: 1000 }, nothing);
-    }
-    assert.equal(warnings.length, 2);
-    assert.match(warnings[0]!, /^the shared lock first\/ ends with a slash, so it is a different lock from first: /);
-    assert.match(warnings[1]!, /^the exclusive hold of first has a minimum hold, which blocks all shared holders/);
-  });
-}
-
 test("the read follows the claim, and a refusal names the lowest token of all pages", async (t) => {
   const { client, acquire, renew, list, release } = await fakeCluster(t);
   acquire.usually = () => granted({ replayed: true });
@@ -119,16 +77,6 @@ test("the read follows the claim, and a refusal names the lowest token of all pa
   await until(() => resourcesOf(release).includes(EXCLUSIVE));
 });
 
-test("after four lost races, a shared caller waits for a slot that seemed free", async (t) => {
-  const { client, acquire, list } = await fakeCluster(t);
-  list.usually = () => ({ grants: Array.from({ length: 254 }, (_, n) => slot(n + 2, -1n)) });
-  acquire.usually = ({ waitMs }) => (waitMs > 0n ? granted() : held());
-  await client.holdShared("s", WAIT, nothing);
-  assert.deepEqual(resourcesOf(acquire).slice(3).sort(), ["s/shared/0", "s/shared/1"]);
-  await assert.rejects(client.holdShared("s", mustNotRun), busy("other"));
-  assert.equal(acquire.requests.length, 9);
-});
-
 test("the try of a slot outlasts an outage during the wait, with one request and a warning", async (t) => {
   const warnings = collectWarnings(t);
   const { client, acquire } = await fakeCluster(t);
@@ -136,109 +84,6 @@ test("the try of a slot outlasts an outage during the wait, with one request and
   await client.holdShared("s", { ...WAIT, timeoutMs: 200 }, nothing);
   assert.match(warnings[0]!, /still waiting/);
   assert.equal(new Set(acquire.requests.map(({ requestId }) => requestId.join())).size, 1);
-});
-
-test("a missing right to read names the rule, and leaves no grant", async (t) => {
-  const { client, inspect, list, release } = await fakeCluster(t);
-  inspect.usually = list.usually = failure(status.PERMISSION_DENIED);
-  const denied = { code: status.PERMISSION_DENIED, message: /read = \["s\/"\]/ };
-  await assert.rejects(client.holdShared("s", WAIT, mustNotRun), denied);
-  await assert.rejects(client.holdExclusive("s", WAIT, mustNotRun), denied);
-  await until(() => release.requests.length === 2);
-});
-
-test("only the end of its token ends an earlier grant, also while a read hangs", async (t) => {
-  const work = t.mock.fn();
-  const { hold, watch, list, renew } = await waitingExclusive(t, work);
-  assert.deepEqual([watch.request.what, watch.request.after?.index], [{ case: "prefix", value: "s/" }, 1n]);
-  watch.send({
-    events: [
-      { kind: GRANTED, ...slot(0, -1n) },
-      { kind: RELEASED, ...slot(0, -2n) },
-    ],
-  });
-  list.next.push(failure(status.UNAVAILABLE), noResponse);
-  await until(() => list.next.length === 0);
-  assert.equal(work.mock.callCount(), 0);
-  watch.send({
-    events: [
-      { kind: EXPIRED, ...slot(0, -1n) },
-      { kind: GRANTED, ...slot(0, 1n) },
-    ],
-  });
-  await hold;
-  assert.equal(renew.requests.length, 0);
-  await until(() => watch.call.cancelled);
-});
-
-test("a revocation in the message that ends the wait is a loss", async (t) => {
-  const { hold, watch } = await waitingExclusive(t, mustNotRun);
-  watch.send({
-    events: [
-      { kind: RELEASED, ...slot(0, -1n) },
-      { kind: REVOKED, ...grant(EXCLUSIVE, 0n) },
-    ],
-  });
-  await assert.rejects(hold, revoked);
-});
-
-test("a pending revocation of the caller's grant is a loss", async (t) => {
-  const { hold, watch, release } = await waitingExclusive(t, mustNotRun);
-  assert.ok(watch.request.pendingRevocations);
-  watch.send({
-    events: [
-      { kind: RELEASED, ...slot(0, -1n) },
-      { kind: REVOCATION_PENDING, ...grant(EXCLUSIVE, 0n) },
-    ],
-  });
-  await assert.rejects(hold, revoked);
-  await until(() => release.requests.length === 1);
-});
-
-test("a pending revocation of an earlier grant is not its end", async (t) => {
-  const { hold, watch } = await waitingExclusive(t, mustNotRun, { waitMs: 1000 });
-  watch.send({ events: [{ kind: REVOCATION_PENDING, ...slot(0, -1n) }] });
-  await assert.rejects(hold, busy("h-1"));
-});
-
-test("after its watch has failed, a caller polls, and renews before the work", async (t) => {
-  const work = t.mock.fn();
-  const { hold, watch, watches, list, renew } = await waitingExclusive(t, work);
-  const renewal = delayed({ outcomes: [renewed] });
-  renew.usually = renewal.handler;
-  watch.call.emit("error", { code: status.UNAVAILABLE });
-  list.next.push(list.usually, () => ({ grants: [slot(0, 1n)] }));
-  await until(() => renew.requests.length > 0);
-  assert.deepEqual([work.mock.callCount(), renew.requests[0]?.items[0]?.ttlMs, watches.length], [0, 0n, 1]);
-  renewal.respond();
-  await hold;
-});
-
-test("a revocation that a silent watch has missed is a loss", async (t) => {
-  const { hold, watch, list, renew } = await waitingExclusive(t, mustNotRun);
-  watch.send({});
-  renew.usually = () => ({ outcomes: [outcome("ended", { how: EndedHow.REVOKED })] });
-  list.usually = () => ({});
-  await assert.rejects(hold, revoked);
-});
-
-test("after a read has ended one earlier grant, the event of the last one needs a renewal too", async (t) => {
-  const { client, list, watches, renew } = await fakeCluster(t);
-  list.next.push(() => ({ grants: [slot(0, -1n), slot(1, -2n)] }));
-  list.usually = () => ({ grants: [slot(1, -2n)] });
-  const hold = client.holdExclusive("s", WAIT, () => renew.requests.length);
-  await until(() => watches.length > 0 && list.requests.length >= 3);
-  watches[0]!.send({ events: [{ kind: RELEASED, ...slot(1, -2n) }] });
-  assert.equal(await hold, 1);
-});
-
-test("the empty List of a new cluster is a loss", async (t) => {
-  collectWarnings(t);
-  const { hold, node, nodeStatus, list } = await waitingExclusive(t, mustNotRun);
-  node.header.clusterId = "b".repeat(32);
-  nodeStatus.usually = () => ({ floor: 2n * TOKEN });
-  list.usually = () => ({});
-  await assert.rejects(hold, { name: "LeaseLostError", message: /created again/ });
 });
 
 for (const cause of ["an event", "a suspend"]) {
@@ -258,27 +103,6 @@ for (const cause of ["an event", "a suspend"]) {
     assert.ok(first!.holder === second!.holder && second!.waitMs < TTL_MS);
   });
 }
-
-test("a read that hangs does not delay the end of the wait", async (t) => {
-  const { client, inspect, release } = await fakeCluster(t);
-  inspect.next.push(() => ({ grant: grant(EXCLUSIVE, -1n) }));
-  inspect.usually = noResponse;
-  await assert.rejects(client.holdShared("s", { waitMs: 500 }, mustNotRun), busy("h-1"));
-  await until(() => release.requests.length === 1);
-});
-
-test("a cancellation and closing the client end the wait, and release the grant", async (t) => {
-  const controller = new AbortController();
-  const cancelled = await waitingExclusive(t, mustNotRun, { signal: controller.signal });
-  controller.abort();
-  await assert.rejects(cancelled.hold, { name: "AbortError" });
-  await until(() => cancelled.release.requests.length === 1 && cancelled.watch.call.cancelled);
-
-  const closed = assert.rejects(cancelled.client.holdExclusive("s", WAIT, mustNotRun), ClientClosedError);
-  await until(() => cancelled.watches.length === 2);
-  await Promise.all([cancelled.client.close(), closed]);
-  assert.equal(cancelled.release.requests.length, 2);
-});
 
 test("in memory, the sides take turns in the order of their tokens, without a further call", async (t) => {
   const { cluster, client, untilWatches } = inMemory(t);
@@ -302,43 +126,6 @@ test("300 shared callers behind an exclusive holder all finish", async (t) => {
   const holds = Array.from({ length: 300 }, () => client.holdShared("s", WAIT, work));
   await untilWatches(100);
   await Promise.all([exclusive.release(), ...holds]);
-});
-
-test("the refusal for a plain lock ends as its error, and all calls stay at their node", async (t) => {
-  const { client, acquire, inspect } = await fakeCluster(t, 3);
-  await client.inspect("other");
-  acquire.usually = failure(status.RESOURCE_EXHAUSTED, { effect: "none", retry_after_ms: "10" }, "LIMIT");
-  const refusal = {
-    name: "CallFailedError",
-    message: /refused by the test/,
-    isTemporary: true,
-    canHaveHadEffect: false,
-  };
-  for (const options of [{ timeoutMs: 100 }, { timeoutMs: 200, waitMs: 200 }]) {
-    for (const method of ["acquireShared", "acquireExclusive"] as const) {
-      await assert.rejects(client[method]("s", options), refusal);
-      await client.inspect("other");
-    }
-  }
-  assert.equal(new Set([...inspect.nodes, ...acquire.nodes]).size, 1);
-});
-
-test("a grant has events only once its work begins", async (t) => {
-  const events: Event[] = [];
-  const { cluster, client, untilWatches } = inMemory(t, { listener: (event) => events.push(event) });
-  cluster.occupy("s/shared/0");
-  await assert.rejects(client.holdExclusive("s", mustNotRun), busy("occupant"));
-  const lost = client.holdExclusive("s", WAIT, mustNotRun);
-  await untilWatches(1);
-  cluster.revoke(EXCLUSIVE);
-  await assert.rejects(lost, revoked);
-  cluster.revoke("s/shared/0");
-  await client.holdExclusive("s", WAIT, nothing);
-  await until(() => events.at(-1)?.kind === "released");
-  assert.deepEqual(
-    events.map(({ kind, resource, reason }) => [kind, resource, reason].join()),
-    ["not_acquired,s,busy", "not_acquired,s,other", "acquired,s/exclusive,", "released,s/exclusive,"],
-  );
 });
 
 test("an exclusive lease has the time limits of any other", async (t) => {

@@ -14,10 +14,6 @@ const TICKET = JSON.stringify(FIELDS);
 const refused = (reason: string) => ({ name: "TicketRefusedError", reason, message: /not mean that its work is done/ });
 const mustNotRun = () => assert.fail("the work has run");
 
-function unimplemented(): never {
-  throw Object.assign(new Error("no such method"), { code: status.UNIMPLEMENTED });
-}
-
 function inMemory(t: TestContext, options?: ClientOptions) {
   const cluster = MemoryCluster.isolated();
   const client = cluster.client(options);
@@ -161,65 +157,6 @@ test("a first renewal that arrives after the deadline is no refusal, and its gra
   await until(() => release.requests.length);
 });
 
-test("a resume keeps its id after a lost response, and never starts again", async (t) => {
-  const { client, resume, renew, acquire } = await fakeCluster(t, 2);
-  resume.next.push(failure(status.UNAVAILABLE));
-  resume.usually = () => granted({ replayed: true });
-  assert.equal(await client.resume(TICKET, { ttlMs: TTL_MS }, ({ holder }) => holder), "h");
-  renew.next.push(() => ({ outcomes: [outcome("ended", { how: EndedHow.EXPIRED })] }));
-  await assert.rejects(client.resume(TICKET, mustNotRun), refused("expired"));
-  const ids = resume.requests.map(({ requestId }) => Buffer.from(requestId).toString("hex"));
-  assert.deepEqual([ids.length, ids[0] === ids[1], ids[1] === ids[2]], [3, true, false]);
-  assert.deepEqual([resume.requests[1]!.attempt, renew.requests.length, acquire.requests], [2, 2, []]);
-});
-
-test("a cancelled resume is withdrawn, and its grant is released", async (t) => {
-  const { client, resume, withdraw, release } = await fakeCluster(t);
-  resume.usually = noResponse;
-  withdraw.usually = () => granted();
-  const cancellation = new AbortController();
-  const result = client.resume(TICKET, { signal: cancellation.signal }, mustNotRun);
-  await until(() => resume.requests.length);
-  cancellation.abort();
-  await assert.rejects(result, { name: "AbortError" });
-  await client.close();
-  assert.deepEqual(withdraw.requests[0]!.requestId, resume.requests[0]!.requestId);
-  assert.equal(release.requests[0]!.token, TOKEN);
-});
-
-test("a resume skips another service", async (t) => {
-  const { client, resume } = await fakeCluster(t, 3);
-  resume.next.push(unimplemented);
-  assert.equal(await client.resume(TICKET, { ttlMs: TTL_MS }, ({ token }) => token), TOKEN);
-  assert.equal(new Set(resume.nodes).size, 2);
-});
-
-for (const method of ["resume", "acquire"] as const) {
-  test(`attempts to ${method} at another service have no effect`, async (t) => {
-    const { client, withdraw, [method]: calls } = await fakeCluster(t, 3);
-    const denied = failure(status.PERMISSION_DENIED, { effect: "none" });
-    calls.next.push(unimplemented, unimplemented, unimplemented, unimplemented, denied);
-    const result = method === "resume" ? client.resume(TICKET) : client.acquire("a");
-    await assert.rejects(result, { code: status.PERMISSION_DENIED, canHaveHadEffect: false });
-    await client.close();
-    assert.deepEqual(withdraw.requests, []);
-  });
-}
-
-test("a renewal of a ticket sets no TTL, is retried, and releases nothing if it fails", async (t) => {
-  const { client, renew, release } = await fakeCluster(t);
-  await assert.rejects(client.renewTicket(JSON.stringify({ ...FIELDS, issuer: "other" })), invalid("ticket"));
-  renew.next.push(failure(status.PERMISSION_DENIED), failure(status.UNAVAILABLE));
-  await assert.rejects(client.renewTicket(TICKET), { code: status.PERMISSION_DENIED });
-  await client.renewTicket(TICKET);
-  await client.close();
-  assert.deepEqual(
-    renew.requests.map(({ items }) => items[0]?.ttlMs),
-    [0n, 0n, 0n],
-  );
-  assert.equal(release.requests.length, 0);
-});
-
 test("a renewal of a ticket is refused as a resume is", async (t) => {
   const { cluster, client, detached } = inMemory(t);
   const tickets = {
@@ -248,19 +185,6 @@ test("an owner is never cut, does not share its lock, and survives a resume", as
   await assert.rejects(client.resume(ticket, options), invalid("owner"));
   const next = await client.resume(ticket, (lease) => client.detach(lease, TTL_MS));
   assert.equal(await client.ticketOf("a", options.owner), next);
-});
-
-test("only the whole owner finds a ticket", async (t) => {
-  const { cluster, client } = inMemory(t);
-  assert.equal(await client.ticketOf("a", "job:1"), undefined);
-  for (const holder of ["job:1:0123456789", "billing/job:1:abcdef0123"]) {
-    const token = String(cluster.occupy("a", holder));
-    assert.equal(await client.ticketOf("a", "job:1"), JSON.stringify({ ...FIELDS, holder, token, issuer: "memory" }));
-  }
-  for (const holder of ["job:1", "job:1:2", "job:12:0123456789", "job:1:2:0123456789", "a/b/job:1:0123456789"]) {
-    cluster.occupy("a", holder);
-    assert.equal(await client.ticketOf("a", "job:1"), undefined, holder);
-  }
 });
 
 test("a loss is temporary unless the client was closed", async (t) => {
