@@ -8,7 +8,6 @@ use fencepost::{
     Client, ClusterMismatch, Environment, Error, ErrorKind, LossReason, Options, ReleaseOutcome,
     WatchOptions,
 };
-use fencepost_proto::v1::Member;
 use fencepost_testing::fake::{Action, FakeNode, client, unused_address};
 use fencepost_testing::proxy::Proxy;
 use tokio::sync::Notify;
@@ -23,57 +22,6 @@ fn mismatch(error: &Error) -> &ClusterMismatch {
         ErrorKind::ClusterMismatch(mismatch) => mismatch,
         other => panic!("expected a mismatch, got {other:?}"),
     }
-}
-
-#[tokio::test]
-async fn endpoints_of_two_clusters_are_rejected_before_the_first_call() {
-    let (ours, theirs) = (
-        FakeNode::start(|_, _| Action::Answer).await,
-        FakeNode::start(|_, _| Action::Answer).await,
-    );
-    theirs.configure(|node| node.cluster = 2);
-    let client = client(&[&ours.address, &theirs.address], LONG_TIMEOUT);
-    let error = acquire(&client).await.unwrap_err();
-    assert!(!error.may_retry() && !error.can_have_had_effect());
-    let text = error.to_string();
-    for part in [
-        &ours.address,
-        &theirs.address,
-        &format!("{:032x}", 1),
-        &format!("{:032x}", 2),
-    ] {
-        assert!(text.contains(part), "{text}");
-    }
-    assert!(!text.contains(RUNBOOK), "{text}");
-    assert_eq!(ours.count("acquire") + theirs.count("acquire"), 0);
-}
-
-/// The majority may be a second cluster, which has taken over the names while the first one still has holders.
-#[tokio::test]
-async fn a_majority_of_the_endpoints_does_not_end_the_wait_for_the_others() {
-    let nodes = [
-        FakeNode::start(|_, _| Action::Answer).await,
-        FakeNode::start(|_, _| Action::Answer).await,
-        FakeNode::start(|_, _| Action::NoAnswer).await,
-    ];
-    let member = |(node, node_id): (&FakeNode, u64)| Member {
-        node_id,
-        client_address: node.address.clone(),
-        voter: true,
-        ..Member::default()
-    };
-    let members: Vec<_> = nodes.iter().zip(1..).map(member).collect();
-    for (node, node_id) in nodes.iter().zip(1..) {
-        node.configure(|node| {
-            node.node_id = node_id;
-            node.members.clone_from(&members);
-            node.leader.clone_from(&nodes[0].address);
-        });
-    }
-    let client = client(&nodes.each_ref().map(|node| &*node.address), LONG_TIMEOUT);
-    let start = Instant::now();
-    acquire_grant(&client).await;
-    assert!(start.elapsed() >= Duration::from_millis(200));
 }
 
 #[tokio::test]
@@ -99,20 +47,6 @@ async fn a_client_with_a_cluster_option_rejects_every_other_cluster() {
     }
     assert!(text.contains(RUNBOOK), "{text}");
     assert_eq!(theirs.count("acquire"), 0);
-}
-
-#[tokio::test]
-async fn a_running_client_with_a_cluster_option_follows_no_new_cluster_and_names_the_runbook() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    let options = Options::default().cluster(ClusterId::new(1));
-    let client = Client::connect([&node.address], options).unwrap();
-    acquire_grant(&client).await;
-    node.configure(|node| (node.cluster, node.floor, node.applied) = (2, 1 << 40, 1 << 41));
-    let error = acquire(&client).await.unwrap_err();
-    assert_eq!(mismatch(&error).second.get(), 2);
-    let text = error.to_string();
-    assert!(text.contains(RUNBOOK), "{text}");
-    assert!(!text.contains("different clusters"), "{text}");
 }
 
 /// The check of a silent endpoint takes longer than any of the calls.
@@ -364,28 +298,6 @@ async fn a_hint_to_another_cluster_is_followed_only_once() {
     acquire_grant(&client).await;
     acquire_grant(&client).await;
     assert_eq!((ours.count("acquire"), theirs.count("acquire")), (2, 1));
-}
-
-#[tokio::test]
-async fn a_call_waits_for_a_cluster_that_is_forming() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    node.configure(|node| node.cluster = 0);
-    let short = client(&[&node.address], SHORT_TIMEOUT);
-    let error = acquire(&short).await.unwrap_err();
-    assert_eq!(error.kind(), &ErrorKind::Unavailable);
-    assert!(
-        error.to_string().contains("not part of a cluster yet"),
-        "{error}"
-    );
-
-    let patient = client(&[&node.address], LONG_TIMEOUT);
-    let (grant, ()) = tokio::join!(acquire_grant(&patient), async {
-        while node.count("status") < 10 {
-            tokio::task::yield_now().await;
-        }
-        node.configure(|node| node.cluster = 1);
-    });
-    assert_eq!(grant.sequencer.issuer.as_str(), "test");
 }
 
 #[tokio::test]

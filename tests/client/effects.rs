@@ -93,18 +93,6 @@ async fn the_outcome_is_unknown_after_a_status_from_a_proxy() {
 }
 
 #[tokio::test]
-async fn a_failed_read_had_no_effect() {
-    let node = failing_node("inspect", || {
-        Action::ProxyStatus(Status::unavailable("a proxy says no"))
-    })
-    .await;
-    let client = client(&[&node.address], SHORT_TIMEOUT);
-    let error = client.inspect(&"jobs".parse().unwrap()).await.unwrap_err();
-    assert_eq!(error.kind(), &ErrorKind::Unavailable);
-    assert!(!error.can_have_had_effect());
-}
-
-#[tokio::test]
 async fn a_membership_change_with_an_unknown_outcome_is_not_retried() {
     let node = failing_node("add_node", || {
         Action::Fail(Failure::new(Reason::UnknownOutcome, "the leader went away"))

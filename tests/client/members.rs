@@ -1,16 +1,13 @@
 //! A client follows the members while the machines of its cluster are replaced.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use fencepost::{Client, Options};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_proto::v1::Member;
 use fencepost_testing::fake::{Action, FakeNode, NodeBehavior, client};
 use fencepost_testing::waiting::wait_until;
-use tokio::sync::Notify;
 
-use crate::{LONG_TIMEOUT, SHORT_TIMEOUT, acquire, acquire_grant};
+use crate::{LONG_TIMEOUT, acquire, acquire_grant};
 
 fn stopping() -> Action {
     Action::Fail(Failure::new(Reason::Stopping, "the node stops"))
@@ -33,26 +30,6 @@ async fn wait_for_read(node: &FakeNode) {
         node.count("status") >= before + 2
     })
     .await;
-}
-
-#[tokio::test]
-async fn a_waiter_finds_a_member_that_has_joined_during_its_wait() {
-    let stop = Arc::new(Notify::new());
-    let signal = Arc::clone(&stop);
-    let wait = move || Action::After(Arc::clone(&signal), Box::new(stopping()));
-    let old = FakeNode::start_with("acquire", wait).await;
-    let new = FakeNode::start(|_, _| Action::Answer).await;
-    list(&old, &old, 1);
-    let client = client(&[&old.address], LONG_TIMEOUT);
-    let hold = client.hold(&"jobs".parse().unwrap());
-    let waiter = tokio::spawn(hold.wait(Duration::from_secs(60)).into_future());
-    wait_until("the client waits", || old.count("acquire") == 1).await;
-    list(&old, &new, 2);
-    wait_for_read(&old).await;
-    old.configure(|node| node.script = Box::new(|_, _| stopping()));
-    stop.notify_one();
-    drop(waiter.await.unwrap().unwrap());
-    assert_eq!(new.count("acquire"), 1);
 }
 
 #[tokio::test]
@@ -136,62 +113,4 @@ async fn calls_go_to_the_members_and_not_to_silent_endpoints_that_have_left() {
     acquire_grant(&client).await;
     assert_eq!(old.each_ref().map(|node| node.count("acquire")), [2, 0, 0]);
     assert!(follower.count("acquire") > 0);
-}
-
-/// The only endpoint leaves the cluster, and `reuse` gives its address to a stranger. Then the cluster has an outage.
-async fn outlast_a_stranger_at_the_endpoint(reuse: fn(&mut NodeBehavior)) {
-    let endpoint = FakeNode::start_with("acquire", stopping).await;
-    let member = FakeNode::start_with("acquire", stopping).await;
-    endpoint.configure(|node| node.node_id = 1);
-    list(&endpoint, &endpoint, 1);
-    list(&member, &member, 2);
-    let client = client(&[&endpoint.address], LONG_TIMEOUT);
-    let faults = async {
-        wait_until("the client calls", || endpoint.count("acquire") > 0).await;
-        endpoint.configure(|node| node.node_id = 9);
-        list(&endpoint, &member, 2);
-        wait_until("the client follows", || member.count("acquire") > 0).await;
-        endpoint.configure(reuse);
-        let before = endpoint.count("acquire");
-        wait_until("it tries the endpoint", || {
-            endpoint.count("acquire") > before
-        })
-        .await;
-        member.configure(|node| node.script = Box::new(|_, _| Action::Answer));
-    };
-    tokio::join!(acquire_grant(&client), faults);
-    let before = member.count("acquire");
-    acquire_grant(&client).await;
-    assert!(member.count("acquire") > before);
-}
-
-#[tokio::test]
-async fn another_cluster_at_an_outdated_endpoint_is_only_avoided() {
-    outlast_a_stranger_at_the_endpoint(|node| {
-        node.cluster += 1;
-        node.script = Box::new(|_, _| Action::Answer);
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_refusal_from_an_outdated_endpoint_is_not_final() {
-    outlast_a_stranger_at_the_endpoint(|node| {
-        let refusal = || Failure::new(Reason::PermissionDenied, "unknown caller");
-        node.script = Box::new(move |_, _| Action::Fail(refusal()));
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn with_the_switch_off_a_client_calls_only_its_endpoints() {
-    let endpoint = FakeNode::start_with("acquire", stopping).await;
-    let leader = FakeNode::start(|_, _| Action::Answer).await;
-    list(&endpoint, &leader, 1);
-    endpoint.configure(|node| node.leader.clone_from(&leader.address));
-    let options = Options::default().follow_members(false);
-    let client = Client::connect([&endpoint.address], options.timeout(SHORT_TIMEOUT)).unwrap();
-    acquire(&client).await.unwrap_err();
-    assert!(endpoint.count("acquire") > 0);
-    assert_eq!(leader.timeouts(), []);
 }

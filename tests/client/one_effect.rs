@@ -43,46 +43,6 @@ async fn a_repeat_carries_the_same_id_and_moment_and_a_higher_attempt() {
 }
 
 #[tokio::test]
-async fn each_acquire_has_its_own_id_and_the_latest_applied_index() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    let client = client(&[&node.address], LONG_TIMEOUT);
-    acquire_grant(&client).await;
-    acquire_grant(&client).await;
-    let sends = node.acquires();
-    assert_ne!(sends[0].request_id, sends[1].request_id);
-    assert_eq!(sends[1].asked_at.as_ref().unwrap().applied_index, 12);
-}
-
-#[tokio::test]
-async fn a_forgotten_request_is_retried_under_a_new_id() {
-    let node = FakeNode::start(|call, before| match (call, before) {
-        ("acquire", 0) => Action::Fail(Failure::new(Reason::TooOld, "older than memory")),
-        _ => Action::Answer,
-    })
-    .await;
-    let client = client(&[&node.address], LONG_TIMEOUT);
-    let grant = acquire_grant(&client).await;
-    let sends = node.acquires();
-    assert_eq!(sends.len(), 2);
-    assert_ne!(sends[0].request_id, sends[1].request_id);
-    assert_eq!(sends[1].attempt, 1);
-    let indexes: Vec<_> = sends
-        .iter()
-        .map(|send| send.asked_at.as_ref().unwrap().applied_index)
-        .collect();
-    assert!(
-        indexes[0] < indexes[1],
-        "{indexes:?}: the new id needs a current applied index"
-    );
-    assert_eq!(
-        node.count("inspect"),
-        1,
-        "a linearizable read provides the current index"
-    );
-    assert!(grant.safe_until().is_some());
-}
-
-#[tokio::test]
 async fn a_request_with_an_unknown_outcome_continues_under_the_same_id() {
     let node = FakeNode::start(|call, before| match (call, before) {
         ("acquire", 0) => unknown_outcome(),

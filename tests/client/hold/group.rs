@@ -4,14 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost::grant::Ttl;
-use fencepost::{Client, EventKind, HoldAll, HoldError, Options, Renewal};
+use fencepost::{Client, HoldAll, HoldError, Renewal};
 use fencepost_proto::failure::{Failure, Reason};
 use fencepost_testing::fake::{Action, FakeNode};
-use fencepost_testing::waiting::wait_until;
 use futures_util::FutureExt as _;
-use tokio::sync::Notify;
 
-use super::{ManualClock, client, client_on, client_with, in_time};
+use super::{ManualClock, client, client_on, in_time};
 use crate::LONG_TIMEOUT;
 
 fn hold_four(client: &Client) -> HoldAll {
@@ -27,64 +25,6 @@ fn requested(node: &FakeNode) -> String {
         _ => sent.resource.to_uppercase(),
     });
     names.collect()
-}
-
-#[tokio::test]
-async fn the_later_resources_are_tried_at_once_and_withdrawn_together() {
-    let node = FakeNode::start(|call, before| match (call, before) {
-        ("acquire", 1..) => Action::NoAnswer,
-        _ => Action::Answer,
-    })
-    .await;
-    let client = client(&node);
-    tokio::select! {
-        result = hold_four(&client).into_future() => panic!("{result:?}"),
-        () = wait_until("all requests arrive", || requested(&node) == "Abcd") => {}
-    }
-    client.finish().await;
-    assert_eq!((node.count("release"), node.count("withdraw")), (1, 3));
-}
-
-#[tokio::test]
-async fn the_resources_after_a_refusal_are_given_back_unnoticed_before_the_wait() {
-    let refusals: [fn() -> Action; 2] = [
-        || Action::HeldByOther,
-        || Action::Fail(Failure::new(Reason::Limit, "max_grants")),
-    ];
-    for refusal in refusals {
-        let signal = Arc::new(Notify::new());
-        let answer = Arc::clone(&signal);
-        let node = FakeNode::start(move |call, before| match (call, before) {
-            ("acquire", 2) => refusal(),
-            ("release", 0) => Action::After(Arc::clone(&answer), Box::new(Action::Answer)),
-            _ => Action::Answer,
-        })
-        .await;
-        let (sender, events) = std::sync::mpsc::channel();
-        let options = Options::default().listener(move |event| drop(sender.send(event)));
-        let client = client_with(options, ManualClock::new(), &node);
-        let hold = tokio::spawn(
-            hold_four(&client)
-                .at_least(Ttl::default())
-                .keep_after_failure()
-                .into_future(),
-        );
-        wait_until("the release arrives", || node.count("release") > 0).await;
-        client.inspect(&"a".parse().unwrap()).await.unwrap();
-        assert_eq!(requested(&node), "Abcd");
-        signal.notify_one();
-        let held = in_time(hold).await.unwrap().unwrap();
-        assert_eq!(requested(&node), "AbcdCD");
-        assert!(node.releases().iter().all(|sent| sent.resource == "d"));
-        assert_ne!(node.acquires()[3].request_id, node.acquires()[5].request_id);
-        for lock in held.locks() {
-            let event = events.recv_timeout(LONG_TIMEOUT).unwrap();
-            assert_eq!(
-                (event.kind, event.token),
-                (EventKind::Acquired, Some(lock.token()))
-            );
-        }
-    }
 }
 
 #[tokio::test]

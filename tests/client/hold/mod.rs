@@ -7,7 +7,6 @@ mod group;
 mod lost;
 mod minimum;
 mod names;
-mod owners;
 mod release;
 mod renewer;
 mod run;

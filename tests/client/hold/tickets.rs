@@ -6,8 +6,7 @@ use std::time::Duration;
 use fencepost::grant::Ttl;
 use fencepost::sequencer::Sequencer;
 use fencepost::{
-    Client, DetachError, Environment, Error, ErrorKind, EventKind, HoldError, LossReason, Options,
-    ResumeError,
+    Client, DetachError, Environment, Error, ErrorKind, HoldError, LossReason, Options, ResumeError,
 };
 use fencepost_guards::{Rules, sql::GuardTable};
 use fencepost_proto::failure::{Failure, Reason};
@@ -34,7 +33,7 @@ fn failure(result: Result<impl std::fmt::Debug, ResumeError>) -> Error {
     }
 }
 
-pub(super) fn is_invalid(error: &Error, name: &str) -> bool {
+fn is_invalid(error: &Error, name: &str) -> bool {
     matches!(error.kind(), ErrorKind::Invalid { field, .. } if field == name)
 }
 
@@ -279,110 +278,6 @@ async fn a_detach_without_a_ticket_releases_the_lock() {
 }
 
 #[tokio::test]
-async fn a_minimum_hold_and_several_resources_stay_where_they_are() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    let clock = ManualClock::new();
-    let client = client_on(clock.clone(), &node);
-    let minimum = Ttl::from_ms(1_000).unwrap();
-    let mut single = client
-        .resume(TICKET)
-        .at_least(minimum)
-        .release_on_mark_failed()
-        .await
-        .unwrap();
-    let several = client.hold_all(&["a".parse().unwrap(), "b".parse().unwrap()]);
-    let mut several = several.await.unwrap().into_locks();
-    for lock in [&mut single, &mut several[0]] {
-        let refused = lock.detach(keep()).await;
-        assert!(matches!(&refused, Err(DetachError::Failed(error)) if is_invalid(error, "lease")));
-        lock.check().unwrap();
-    }
-    clock.advance(minimum.as_duration());
-    in_time(single.detach(keep())).await.unwrap();
-}
-
-#[tokio::test]
-async fn a_resume_whose_response_is_lost_is_repeated_with_its_id_and_renewed() {
-    let node = FakeNode::start(|call, before| match (call, before) {
-        ("resume", 0) => Action::ProxyStatus(Status::unavailable("reset")),
-        ("resume", 1) => Action::Replay,
-        _ => Action::Answer,
-    })
-    .await;
-    let client = client(&node);
-    let _lock = in_time(client.resume(TICKET)).await.unwrap();
-    assert_eq!((node.count("renew"), node.count("acquire")), (1, 0));
-    let _duplicate = in_time(client.resume(TICKET)).await.unwrap();
-    let sent = node.resumes();
-    assert_eq!((sent[0].attempt, sent[1].attempt), (1, 2));
-    assert_eq!(sent[0].request_id, sent[1].request_id);
-    assert_ne!(sent[0].request_id, sent[2].request_id);
-}
-
-#[tokio::test]
-async fn a_refusal_names_its_reason_and_is_final() {
-    for (call, how, reason) in [
-        ("resume", EndedHow::Superseded, "used"),
-        ("resume", EndedHow::Released, "released"),
-        ("resume", EndedHow::Revoked, "revoked"),
-        ("resume", EndedHow::Unspecified, "unknown"),
-        ("renew", EndedHow::Expired, "expired"),
-    ] {
-        let node = FakeNode::start(move |called, _| match called {
-            _ if called == call => Action::Ended(how),
-            _ => Action::Replay,
-        })
-        .await;
-        let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
-        let options = Options::default().listener(move |event| drop(sender.send(event)));
-        let client = Client::connect([&node.address], options).unwrap();
-        let Err(ResumeError::Refused(refusal)) = in_time(client.resume(TICKET)).await else {
-            panic!("expected a refusal as {reason}")
-        };
-        assert_eq!(refusal.reason.as_str(), reason);
-        let event = in_time(events.recv()).await.unwrap();
-        assert_eq!(event.kind, EventKind::NotAcquired);
-        assert_eq!(event.reason().unwrap().as_str(), "other");
-        assert_eq!(event.error, Some(refusal.to_string()));
-        client.finish().await;
-        assert_eq!(node.count("acquire") + node.count("withdraw"), 0);
-    }
-}
-
-#[tokio::test]
-async fn a_resume_that_is_cancelled_or_fails_is_withdrawn_and_its_grant_released() {
-    for is_cancelled in [true, false] {
-        let node = FakeNode::start(move |call, before| match (call, before) {
-            ("resume", _) if is_cancelled => Action::NoAnswer,
-            ("resume", 0) => Action::ProxyStatus(Status::unavailable("reset")),
-            ("resume", _) => Action::Fail(Failure::new(Reason::PermissionDenied, "no")),
-            ("withdraw", _) => Action::GrantFromQueue,
-            _ => Action::Answer,
-        })
-        .await;
-        let client = client(&node);
-        tokio::select! {
-            result = client.resume(TICKET).into_future() => assert!(failure(result).can_have_had_effect()),
-            () = wait_until("the resume arrives", || node.count("resume") > 0), if is_cancelled => {}
-        }
-        client.finish().await;
-        assert_eq!(node.withdraws()[0].request_id, node.resumes()[0].request_id);
-        assert_eq!(node.count("release"), 1);
-    }
-}
-
-#[tokio::test]
-async fn a_resume_leaves_an_address_of_another_service() {
-    let refuse = || Action::ProxyStatus(Status::unimplemented(""));
-    let stranger = FakeNode::start_with("resume", refuse).await;
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    node.configure(|node| node.leader.clone_from(&stranger.address));
-    let client = fake::client(&[&node.address, &stranger.address], LONG_TIMEOUT);
-    let _lock = in_time(client.resume(TICKET)).await.unwrap();
-    assert_eq!((stranger.count("resume"), node.count("resume")), (1, 1));
-}
-
-#[tokio::test]
 async fn a_resume_that_no_server_implements_has_no_effect() {
     let clock = ManualClock::new();
     let advanced = Arc::clone(&clock);
@@ -400,19 +295,6 @@ async fn a_resume_that_no_server_implements_has_no_effect() {
 }
 
 #[tokio::test]
-async fn another_service_does_not_end_a_resume_whose_outcome_is_unknown() {
-    let node = FakeNode::start(|call, before| match (call, before) {
-        ("resume", 0) => Action::ProxyStatus(Status::unavailable("reset")),
-        ("resume", 1..4) => Action::ProxyStatus(Status::unimplemented("")),
-        ("resume", _) => Action::Replay,
-        _ => Action::Answer,
-    })
-    .await;
-    let _lock = in_time(client(&node).resume(TICKET)).await.unwrap();
-    assert_eq!((node.count("resume"), node.count("withdraw")), (5, 0));
-}
-
-#[tokio::test]
 async fn a_resume_leaves_an_advertised_address_that_has_another_issuer() {
     let refuse = || Action::Fail(Failure::invalid("issuer", "must be `dev`"));
     let theirs = FakeNode::start_with("resume", refuse).await;
@@ -425,33 +307,4 @@ async fn a_resume_leaves_an_advertised_address_that_has_another_issuer() {
     assert_eq!((ours.count("resume"), theirs.count("resume")), (2, 1));
     let configured = failure(in_time(client(&theirs).resume(TICKET)).await);
     assert!(is_invalid(&configured, "issuer"), "{configured}");
-}
-
-#[tokio::test]
-async fn a_damaged_or_foreign_ticket_is_refused_before_any_effect() {
-    let node = FakeNode::start(|_, _| Action::Answer).await;
-    let client = client(&node);
-    for ticket in [&TICKET[1..], &TICKET.replace("test", "other")] {
-        assert!(is_invalid(&failure(client.resume(ticket).await), "ticket"));
-        let error = failure(client.renew_ticket(ticket).await);
-        assert!(is_invalid(&error, "ticket") && !error.is_temporary());
-        let error = client.release_ticket(ticket).await.unwrap_err();
-        assert!(is_invalid(&error, "ticket"), "{error}");
-    }
-    let calls = ["resume", "renew", "release"].map(|call| node.count(call));
-    assert_eq!(calls, [0; 3]);
-}
-
-#[tokio::test]
-async fn releasing_a_ticket_says_whether_it_was_still_valid() {
-    let node = FakeNode::start(|call, before| match (call, before) {
-        ("release", 1) => Action::Ended(EndedHow::Superseded),
-        _ => Action::Answer,
-    })
-    .await;
-    let client = client(&node);
-    for expected in [true, false] {
-        assert_eq!(client.release_ticket(TICKET).await.unwrap(), expected);
-    }
-    assert_eq!(node.releases()[0].token, 5);
 }

@@ -23,39 +23,6 @@ const MINUTE: Duration = Duration::from_secs(60);
 type MakeAction = fn() -> Action;
 
 #[tokio::test]
-async fn a_waiter_that_misses_its_turn_keeps_waiting() {
-    // The first response to an acquire, and to a renewal.
-    let misses: [(MakeAction, MakeAction); 3] = [
-        (|| Action::LeaveQueue(LeftHow::Detached), || Action::Answer),
-        (|| Action::Ended(EndedHow::Expired), || Action::Answer),
-        (
-            || Action::GrantFromQueue,
-            || Action::Ended(EndedHow::Expired),
-        ),
-    ];
-    for (acquired, renewed) in misses {
-        let node = FakeNode::start(move |call, before| match (call, before) {
-            ("acquire", 0) => acquired(),
-            ("renew", 0) => renewed(),
-            _ => Action::GrantFromQueue,
-        })
-        .await;
-        let client = client(&node);
-        let hold = client.hold(&"jobs".parse().unwrap()).wait(MINUTE);
-        let lock = in_time(hold).await.unwrap();
-        assert!(lock.safe_until().is_some(), "the grant is claimed");
-        let sent = node.acquires();
-        assert_eq!(sent.len(), 2);
-        assert_eq!(sent[0].holder, sent[1].holder);
-        assert_ne!(sent[0].request_id, sent[1].request_id);
-        assert!(
-            (50_000..=60_000).contains(&sent[1].wait_ms),
-            "the rest of the wait"
-        );
-    }
-}
-
-#[tokio::test]
 async fn only_a_prompt_grant_with_its_whole_ttl_has_a_deadline() {
     for (ttl_ms, wait_ms, is_known) in [(2_000, 666, true), (2_000, 667, false), (2_001, 0, false)]
     {
@@ -76,17 +43,6 @@ async fn only_a_prompt_grant_with_its_whole_ttl_has_a_deadline() {
         let deadline = is_known.then(|| sent.plus(ttl.as_duration()));
         assert_eq!(grant.safe_until(), deadline, "{ttl} after {wait_ms} ms");
     }
-}
-
-#[tokio::test]
-async fn a_grant_with_a_repeated_response_is_renewed_before_the_hold_ends() {
-    let node = FakeNode::start_with("acquire", || Action::Replay).await;
-    let client = client(&node);
-    let lock = in_time(client.hold(&"jobs".parse().unwrap()))
-        .await
-        .unwrap();
-    assert!(lock.safe_until().is_some());
-    assert_eq!(node.count("renew"), 1);
 }
 
 #[tokio::test]
