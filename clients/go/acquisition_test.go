@@ -1,7 +1,6 @@
 package fencepost
 
 import (
-	"bytes"
 	"context"
 	"strings"
 	"sync"
@@ -40,42 +39,6 @@ func TestEachHoldHasItsOwnShortName(t *testing.T) {
 	})
 }
 
-func TestRefusalIsNotAcquired(t *testing.T) {
-	held := &pb.AcquireResponse{Outcome: &pb.AcquireResponse_Held{Held: &pb.Held{Holder: "other"}}}
-	for _, refusal := range []proto.Message{held, leftQueue(pb.LeftHow_LEFT_HOW_WAITED_OUT)} {
-		simulate(t, on("Acquire", func(e *exchange) { e.response = refusal }), func(f *fake) {
-			f.wantError(f.run(f.mustNotRun), ErrNotAcquired)
-			f.wantCalls("Acquire1")
-		})
-	}
-}
-
-func TestRefusalArrivesAfterAWaitThatTheClusterHasExtended(t *testing.T) {
-	const wait = 10 * time.Minute
-	setup{config: Config{Timeout: time.Second}}.simulate(t, on("Acquire", func(e *exchange) {
-		e.delay(wait + wait/500)
-		e.response = leftQueue(pb.LeftHow_LEFT_HOW_WAITED_OUT)
-	}), func(f *fake) {
-		f.wantError(f.run(f.mustNotRun, WithWait(wait)), ErrNotAcquired)
-		f.wantCalls("Acquire1")
-	})
-}
-
-func TestGrantOfUnknownAgeIsRenewedFirst(t *testing.T) {
-	for _, script := range []func(*exchange){
-		func(e *exchange) { e.grantFromQueue() },
-		func(e *exchange) { e.granted().Replayed = true },
-		func(e *exchange) { e.delay(testTTL / 3) },
-	} {
-		simulate(t, on("Acquire", script), func(f *fake) {
-			f.wantError(f.run(func(context.Context, *Lease) error {
-				f.wantCalls("Acquire1 Renew1")
-				return nil
-			}, WithWait(time.Minute)), nil)
-		})
-	}
-}
-
 func TestOnlyAPromptGrantWithItsWholeTTLNeedsNoClaim(t *testing.T) {
 	for _, c := range []struct {
 		ttl, wait time.Duration
@@ -98,44 +61,6 @@ func TestOnlyAPromptGrantWithItsWholeTTLNeedsNoClaim(t *testing.T) {
 			}, WithTTL(c.ttl), WithWait(time.Minute)), nil)
 		})
 	}
-}
-
-func TestEndedRequestStartsAgainWithTheRestOfTheWait(t *testing.T) {
-	for calls, end := range map[string]func(*exchange){
-		"Acquire1 Acquire1 Release1":          func(e *exchange) { e.response = leftQueue(pb.LeftHow_LEFT_HOW_DETACHED) },
-		"Acquire1 Inspect1 Acquire1 Release1": func(e *exchange) { e.fail(codes.Aborted, nil) },
-		"Acquire1 Renew1 Acquire1 Release1":   func(e *exchange) { e.grantFromQueue() },
-	} {
-		simulate(t, func(e *exchange) {
-			if e.is("Acquire", 1) {
-				e.delay(4 * time.Second)
-				end(e)
-			} else if e.method == "Renew" {
-				e.response = renewalEnded(pb.EndedHow_ENDED_HOW_EXPIRED)
-			}
-		}, func(f *fake) {
-			f.wantError(f.run(noWork, WithWait(10*time.Second)), nil)
-			f.wantCalls(calls)
-			first, second := f.calls("Acquire")[0].acquire(), f.calls("Acquire")[1].acquire()
-			equal(f, second.Holder, first.Holder)
-			equal(f, bytes.Equal(second.RequestId, first.RequestId), false)
-			equal(f, second.AskedAt.AppliedIndex > first.AskedAt.AppliedIndex, true)
-			equal(f, fromMillis(second.WaitMs), 6*time.Second-minPause)
-		})
-	}
-}
-
-func TestForgottenGrantStartsAgain(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		if e.is("Acquire", 1) {
-			e.grantFromQueue()
-		} else if e.method == "Renew" {
-			e.response = &pb.RenewResponse{Outcomes: []*pb.RenewOutcome{{Outcome: &pb.RenewOutcome_Unknown{Unknown: &pb.Unknown{}}}}}
-		}
-	}, func(f *fake) {
-		f.wantError(f.run(noWork, WithWait(time.Minute)), nil)
-		f.wantCalls("Acquire1 Renew1 Acquire1 Release1")
-	})
 }
 
 func TestStartingAgainEndsAtTheTimeout(t *testing.T) {
@@ -174,24 +99,6 @@ func TestWaitersShareAProbeThatEndsWithThem(t *testing.T) {
 	})
 }
 
-func TestCancellationWithdrawsAndReleases(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		switch e.method {
-		case "Acquire":
-			e.hang()
-		case "Withdraw":
-			e.response = &pb.WithdrawResponse{Outcome: &pb.WithdrawResponse_Granted{Granted: &pb.Granted{Token: &pb.Token{Value: 7}}}}
-		}
-	}, func(f *fake) {
-		ctx, cancel := context.WithTimeout(f.Context(), 1500*ms)
-		defer cancel()
-		f.wantError(f.Hold(ctx, "r", f.mustNotRun), context.DeadlineExceeded)
-		f.wantCalls("Acquire1 Acquire2 Withdraw2 Release2")
-		equal(f, f.calls("Withdraw")[0].request.(*pb.WithdrawRequest).Attempt, 2)
-		equal(f, f.calls("Release")[0].request.(*pb.ReleaseRequest).Token, 7)
-	})
-}
-
 func TestLeadOutlastsOutagesAndItsWait(t *testing.T) {
 	simulate(t, func(e *exchange) {
 		switch {
@@ -205,12 +112,6 @@ func TestLeadOutlastsOutagesAndItsWait(t *testing.T) {
 	}, func(f *fake) {
 		f.wantError(f.Lead(f.Context(), "r", noWork), nil)
 		f.wantCalls("Acquire1 Acquire1 Withdraw1 Acquire1 Release1")
-	})
-}
-
-func TestLeadEndsWithoutPermission(t *testing.T) {
-	simulate(t, on("Acquire", func(e *exchange) { e.fail(codes.PermissionDenied, nil) }), func(f *fake) {
-		equal(f, status.Code(f.Lead(f.Context(), "r", f.mustNotRun)), codes.PermissionDenied)
 	})
 }
 

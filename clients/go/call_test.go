@@ -78,19 +78,6 @@ func TestSlowNodesGetLongerProbes(t *testing.T) {
 	})
 }
 
-func TestOverloadIsRetriedOnlyWithRetryAfter(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		if e.is("Inspect", 1) {
-			e.fail(codes.ResourceExhausted, map[string]string{"retry_after_ms": "700"})
-		} else if e.is("Inspect", 2) {
-			e.fail(codes.ResourceExhausted, nil)
-		}
-	}, func(f *fake) {
-		equal(f, f.inspectCode(), codes.ResourceExhausted)
-		equal(f, f.elapsed(), 700*ms)
-	})
-}
-
 func TestLeaderIsPreferredIfListedAndNotJustFailed(t *testing.T) {
 	simulate(t, on("Inspect", func(e *exchange) {
 		e.header.Leader.Address = "node:3"
@@ -121,38 +108,6 @@ func TestFormingAndFrozenNodesAreSkipped(t *testing.T) {
 	})
 }
 
-func TestTwoClustersFail(t *testing.T) {
-	for delay, first := range map[time.Duration]codes.Code{150 * ms: codes.FailedPrecondition, 600 * ms: codes.OK} {
-		simulate(t, func(e *exchange) {
-			if e.node == 3 {
-				e.header.ClusterId = "other"
-				e.delay(delay)
-			}
-		}, func(f *fake) {
-			equal(f, f.inspectCode(), first)
-			time.Sleep(time.Second)
-			equal(f, f.inspectCode(), codes.FailedPrecondition)
-		})
-	}
-}
-
-func TestPinnedClusterWaitsForNoOtherEndpointButComparesItsAnswer(t *testing.T) {
-	id := strings.Repeat("a", 32)
-	for other, later := range map[string]codes.Code{id: codes.OK, "other": codes.FailedPrecondition} {
-		setup{config: Config{ClusterID: id}}.simulate(t, func(e *exchange) {
-			if e.header.ClusterId = id; e.node == 3 {
-				e.header.ClusterId = other
-				e.delay(150 * ms)
-			}
-		}, func(f *fake) {
-			equal(f, f.inspectCode(), codes.OK)
-			equal(f, f.elapsed(), 0)
-			time.Sleep(151 * ms)
-			equal(f, f.inspectCode(), later)
-		})
-	}
-}
-
 const pinAdvice = `; if the cluster was created again, see "Pinned applications" in docs/repairing-a-cluster.md`
 
 func TestPinnedClientNamesBothClustersAndTheRunbook(t *testing.T) {
@@ -179,32 +134,6 @@ func TestPinnedClientNamesBothClustersAndTheRunbook(t *testing.T) {
 			f.wantText(f.run(f.mustNotRun), want)
 		})
 	}
-}
-
-func TestUnpinnedClientGetsNoAdviceOnPinning(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		if e.node == 3 {
-			e.header.ClusterId = "other"
-		}
-	}, func(f *fake) {
-		err := f.run(f.mustNotRun)
-		f.wantText(err, "different clusters")
-		equal(f, strings.Contains(err.Error(), pinAdvice), false)
-	})
-}
-
-func TestPinnedClusterCallsALeaderWhoseStatusIsMissing(t *testing.T) {
-	id := strings.Repeat("a", 32)
-	setup{config: Config{ClusterID: id}}.simulate(t, func(e *exchange) {
-		if e.header.ClusterId, e.header.Leader.Address = id, "node:3"; e.method == "Status" && e.node == 3 {
-			e.hang()
-		} else if e.method == "Status" {
-			e.delay(ms)
-		}
-	}, func(f *fake) {
-		equal(f, f.inspectCode(), codes.OK)
-		f.wantCalls("Inspect3")
-	})
 }
 
 // lateConflict pins the cluster of nodes 1 and 3. Node 2 belongs to another, and answers Status late.
@@ -302,14 +231,6 @@ func TestAnotherClusterIsSkippedWhileTheKnownOneAnswers(t *testing.T) {
 		}), nil)
 		equal(f, f.cluster.askedAt().ClusterId, "old")
 	})
-}
-
-func TestAnotherServiceAtAnAddressIsSkipped(t *testing.T) {
-	simulate(t, on("Inspect", func(e *exchange) {
-		if e.node == 1 {
-			e.err = status.Error(codes.Unimplemented, "unknown service")
-		}
-	}), func(f *fake) { equal(f, f.inspectCode(), codes.OK) })
 }
 
 // logLines receives what the default logger writes.

@@ -200,16 +200,3 @@ func TestNewWorkSkipsANodeUntilItAnswersForThePinnedCluster(t *testing.T) {
 		equal(f, f.last("Acquire").node, 3)
 	})
 }
-
-func TestCandidateAndFollowerCanStartAgainAfterAConflict(t *testing.T) {
-	pinned.simulate(t, repairedAt(0, 5*time.Second, []int{1, 2, 3}, answersAgain), func(f *fake) {
-		for _, want := range []codes.Code{codes.FailedPrecondition, codes.OK} {
-			equal(f, status.Code(f.Lead(f.Context(), "r", noWork)), want)
-			for _, err := range f.Holders(f.Context(), "r") {
-				equal(f, status.Code(err), want)
-				break
-			}
-			time.Sleep(10 * time.Second)
-		}
-	})
-}

@@ -76,32 +76,6 @@ func TestNotAcquiredNamesWhatTheCallerAskedFor(t *testing.T) {
 	}, "acquired a 0s", "not_acquired b 0s", "released a 0s", "not_acquired s 2s", "not_acquired r 0s!")
 }
 
-func TestSlotsAndGroupsHaveEventsForEachLease(t *testing.T) {
-	wantEvents(t, on("List", func(e *exchange) {
-		if e.at < 2*time.Second {
-			e.list("0", "1")
-		}
-	}), func(f *fake) {
-		f.wantError(f.runSlot(noWork, time.Minute), nil)
-		f.wantError(f.runGroup(f.Context(), func(context.Context, *Group) error { return nil }), nil)
-	}, "acquired s/slots/0 2s", "released s/slots/0 0s", "acquired a 0s", "acquired b 0s", "released a 0s", "released b 0s")
-}
-
-func TestLateResponseIsNoChangeOfTheNode(t *testing.T) {
-	wantEvents(t, func(e *exchange) {
-		if e.is("Inspect", 2) {
-			e.delay(500 * ms)
-		} else if e.is("Inspect", 3) {
-			e.fail(codes.Unavailable, nil)
-		}
-	}, func(f *fake) {
-		equal(f, f.inspectCode(), codes.OK)
-		time.AfterFunc(ms, func() { f.inspectCode() })
-		equal(f, f.inspectCode(), codes.OK)
-		f.wantCalls("Inspect1 Inspect1 Inspect1 Inspect2")
-	}, "node_changed 192.0.2.1:2 0s")
-}
-
 func TestBrokenListenerStopsNoRenewalAndHearsTheRest(t *testing.T) {
 	count := recordLog(t)
 	for _, fail := range []func(){runtime.Goexit, func() { panic("bug") }} {

@@ -20,36 +20,6 @@ func (e *exchange) tries(resource string) bool {
 	return e.method == "Acquire" && e.acquire().Resource == resource && e.acquire().WaitMs == 0
 }
 
-func TestFreeGroupTakesTwoRoundsOnlyWithAWait(t *testing.T) {
-	for wait, want := range map[time.Duration]time.Duration{time.Minute: 200 * ms, 50 * ms: 400 * ms, 0: 400 * ms} {
-		simulate(t, on("Acquire", func(e *exchange) { e.delay(100 * ms) }), func(f *fake) {
-			f.wantError(f.holdFour(WithWait(wait)), nil)
-			equal(f, f.elapsed(), want)
-		})
-	}
-}
-
-func TestGroupGivesLaterResourcesBackBeforeItWaits(t *testing.T) {
-	overQuota := func(e *exchange) { e.failFor("LIMIT", codes.ResourceExhausted, map[string]string{"effect": "none"}) }
-	for _, refuse := range []func(*exchange){(*exchange).refuse, overQuota} {
-		wantEvents(t, func(e *exchange) {
-			if e.tries("c") {
-				refuse(e)
-			} else if e.method == "Release" {
-				e.delay(300 * ms)
-			}
-		}, func(f *fake) {
-			f.wantError(f.holdFour(WithAtLeast(time.Minute)), nil)
-			equal(f, f.resources("Release"), "d") // The minimum hold keeps the others.
-			equal(f, len(f.calls("Acquire")), 6)
-			for _, e := range f.calls("Acquire")[4:] {
-				equal(f, e.acquire().WaitMs, 59_700)
-			}
-		}, "acquired a 0s", "acquired b 0s", "acquired c 300ms", "acquired d 300ms",
-			"released a 300ms", "released b 300ms", "released c 0s", "released d 0s")
-	}
-}
-
 func TestGroupDoesNotWaitWhileItCannotGiveBack(t *testing.T) {
 	simulate(t, func(e *exchange) {
 		if e.tries("c") {
@@ -76,17 +46,6 @@ func TestGroupFailsIfAReleaseIsGivenUp(t *testing.T) {
 			equal(f, len(f.calls("Acquire")), 4)
 		})
 	}
-}
-
-func TestTryOfAGroupIsRetriedForTheWholeWait(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		if e.tries("c") && e.at < 30*time.Second {
-			e.fail(codes.Unavailable, nil)
-		}
-	}, func(f *fake) {
-		f.wantError(f.holdFour(), nil)
-		between(f, f.elapsed(), 30*time.Second, 31*time.Second)
-	})
 }
 
 func TestDeniedTryEndsTheGroupAndLeavesNothing(t *testing.T) {

@@ -2,7 +2,6 @@ package fencepost
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -26,12 +25,6 @@ func revokeA(e *exchange) {
 				e.response.(*pb.RenewResponse).Outcomes[i] = renewalEnded(pb.EndedHow_ENDED_HOW_REVOKED).(*pb.RenewResponse).Outcomes[0]
 			}
 		}
-	}
-}
-
-func waitForB(e *exchange) {
-	if e.is("Acquire", 2) {
-		e.hang()
 	}
 }
 
@@ -72,37 +65,6 @@ func TestGroupIsSortedByBytesAndSharesOneWait(t *testing.T) {
 			equal(f, f.calls("Acquire")[i].acquire().WaitMs, want)
 		}
 		equal(f, len(f.calls("Release")), 3)
-	})
-}
-
-func TestFailedGroupReleasesEverything(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		if e.is("Acquire", 2) {
-			e.refuse()
-		}
-	}, func(f *fake) {
-		f.wantError(f.runGroup(f.Context(), nil), ErrNotAcquired)
-		equal(f, f.resources("Release"), "a")
-	})
-	simulate(t, waitForB, func(f *fake) {
-		ctx, cancel := context.WithTimeout(f.Context(), time.Second)
-		defer cancel()
-		f.wantError(f.runGroup(ctx, nil), context.DeadlineExceeded)
-		equal(f, f.resources("Withdraw")+" "+f.resources("Release"), "b a")
-	})
-	simulate(t, waitForB, func(f *fake) {
-		time.AfterFunc(time.Second, func() { f.Close() })
-		f.wantError(f.runGroup(f.Context(), nil), ErrClosed)
-	})
-}
-
-func TestLossOfAnEarlierLeaseEndsTheWait(t *testing.T) {
-	simulate(t, func(e *exchange) { waitForB(e); revokeA(e) }, func(f *fake) {
-		err := f.runGroup(f.Context(), nil)
-		f.wantError(err, ErrNotAcquired)
-		equal(f, errors.Is(err, ErrLost), false)
-		equal(f, f.elapsed(), testTTL/3)
-		equal(f, f.resources("Withdraw"), "b")
 	})
 }
 

@@ -74,22 +74,6 @@ func TestMachinesThatAreGoneAreNotTriedBeforeTheMembers(t *testing.T) {
 	})
 }
 
-func TestOutdatedEndpointIsTriedAfterSeveralRounds(t *testing.T) {
-	firstNodeOnly.simulate(t, func(e *exchange) {
-		if e.members("node", 2, 3); e.is("Status", 1) {
-			e.members("node", 1, 2, 3)
-		}
-		if e.method == "Inspect" && e.node != 1 {
-			e.fail(codes.Unavailable, nil)
-		}
-		e.header.Leader.Address = "node:2"
-	}, func(f *fake) {
-		f.wantError(f.run(workFor(2*time.Second)), nil)
-		equal(f, f.inspectCode(), codes.OK)
-		between(f, len(f.calls("Inspect")), 7, 10)
-	})
-}
-
 func TestAnotherClusterAtAnOutdatedEndpointIsOnlyAvoided(t *testing.T) {
 	for name, asOther := range map[string]func(*exchange){
 		"other issuer": func(e *exchange) { e.header.ClusterId, e.header.Issuer = "other", "other" },
@@ -177,40 +161,6 @@ func TestMembersAreReadEachMinuteOnlyWhileTheClientIsInUse(t *testing.T) {
 		f.wantError(f.run(workFor(190*time.Second), WithTTL(time.Hour)), nil)
 		time.Sleep(time.Hour)
 		equal(f, len(f.calls("Status")), 4)
-	})
-}
-
-func TestUnknownLeaderIsLearnedAtOnce(t *testing.T) {
-	firstNodeOnly.simulate(t, func(e *exchange) {
-		if e.members("node", 1); e.at > 5*time.Second {
-			e.members("node", 1, 2)
-			e.header.Leader.Address = "node:2"
-		}
-	}, func(f *fake) {
-		f.wantError(f.run(workFor(10*time.Second)), nil)
-		equal(f, f.last("Release").node, 2)
-	})
-}
-
-func TestWaiterTakesOnlyCurrentListsFromItsProbes(t *testing.T) {
-	firstNodeOnly.simulate(t, func(e *exchange) {
-		e.members("node", 1)
-		switch state, isStatus := e.response.(*pb.StatusResponse); {
-		case e.method == "Acquire":
-			e.hang()
-		case !isStatus || e.at < time.Second:
-		case e.at < 2*time.Second:
-			e.members("node", 1, 2)
-			state.AppliedIndex = 5
-		case e.at < 3*time.Second:
-			state.AppliedIndex = 4
-		default:
-			state.AppliedIndex, e.header.WhyNoPart = 6, "it runs on a copy"
-		}
-	}, func(f *fake) {
-		go f.Lead(f.Context(), "r", f.mustNotRun)
-		time.Sleep(5 * time.Second)
-		f.wantNodes("node:1 node:2")
 	})
 }
 

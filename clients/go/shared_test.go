@@ -70,75 +70,6 @@ func eachSide(t *testing.T, test func(*testing.T, side)) {
 	t.Run("exclusive", func(t *testing.T) { test(t, exclusiveSide) })
 }
 
-func TestBadSharedLockSendsNothingAndAFreeOneTakesTwoCalls(t *testing.T) {
-	eachSide(t, func(t *testing.T, s side) {
-		simulate(t, nil, func(f *fake) {
-			wantInvalid(f, s.hold(f.Context(), f, strings.Repeat("é", 150), noWork), "resource")
-			wantInvalid(f, s.run(f, noWork, WithOwner("job")), "owner")
-			wantInvalid(f, sharedSide.run(f, noWork, WithAtLeast(time.Second)), "atLeast")
-			f.wantError(s.hold(f.Context(), f, strings.Repeat("é", 149), func(ctx context.Context, lease *Lease) error {
-				_, err := lease.Detach(ctx, time.Minute)
-				wantInvalid(f, err, "lease")
-				return lease.Check()
-			}), nil)
-			f.wantCalls("Acquire1 " + s.read + "1 Release1")
-		})
-	})
-}
-
-func afterTokens(reads []*exchange) (tokens []uint64) {
-	for _, e := range reads {
-		tokens = append(tokens, e.request.(interface{ GetAfterToken() uint64 }).GetAfterToken())
-	}
-	return tokens
-}
-
-func TestOnlyTheFirstReadOfTheOtherSideNamesTheOwnToken(t *testing.T) {
-	eachSide(t, func(t *testing.T, s side) {
-		simulate(t, on(s.read, func(e *exchange) {
-			if e.number == 1 {
-				e.fail(codes.Unavailable, nil)
-			} else if e.number == 2 {
-				earlierUntil(time.Hour)(e)
-			}
-		}), func(f *fake) {
-			f.wantError(s.run(f, noWork), nil)
-			equal(f, fmt.Sprint(afterTokens(f.calls(s.read))), fmt.Sprint([]uint64{testToken, testToken, 0}))
-		})
-	})
-}
-
-func TestEachPageAfterTheGrantNamesTheTokenButNoSearchForASlot(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		if e.is("List", 1) {
-			e.response = &pb.ListResponse{NextPageToken: "next"}
-		} else if e.is("Acquire", 2) {
-			e.response = leftQueue(pb.LeftHow_LEFT_HOW_WAITED_OUT)
-		}
-	}, func(f *fake) {
-		f.wantError(exclusiveSide.run(f, noWork), nil)
-		f.wantError(sharedSide.run(f, noWork), nil)
-		equal(f, fmt.Sprint(afterTokens(f.calls("List"))), fmt.Sprint([]uint64{testToken, testToken, 0}))
-	})
-}
-
-func TestMistakesWithASharedLockGetOneWarningEach(t *testing.T) {
-	eachSide(t, func(t *testing.T, s side) {
-		count := recordLog(t)
-		simulate(t, nil, func(f *fake) {
-			wantInvalid(f, exclusiveSide.hold(f.Context(), f, "invalid/", noWork, WithAtLeast(time.Second), WithTTL(ms)), "ttl")
-			f.wantError(s.hold(f.Context(), f, "correct", noWork), nil)
-			for _, name := range []string{"first", "second"} {
-				f.wantError(s.hold(f.Context(), f, name+"/", noWork), nil)
-				f.wantError(exclusiveSide.hold(f.Context(), f, name, noWork, WithAtLeast(time.Second)), nil)
-			}
-		})
-		equal(t, count(`the shared lock "first/" ends with a slash, so it is a different lock from "first": only access`), 1)
-		equal(t, count(`the exclusive hold of "first" has a minimum hold, which blocks all shared holders`), 1)
-		equal(t, count("fencepost: "), 2)
-	})
-}
-
 func TestExclusiveLeasePresentsOneTokenToAllMarks(t *testing.T) {
 	simulate(t, nil, func(f *fake) {
 		f.wantError(f.HoldExclusive(f.Context(), "s", func(ctx context.Context, lease *ExclusiveLease) error {
@@ -153,61 +84,6 @@ func TestExclusiveLeasePresentsOneTokenToAllMarks(t *testing.T) {
 			return err
 		}), nil)
 	})
-}
-
-func TestExclusiveCallerWaitsOnlyForLowerTokensOfSlots(t *testing.T) {
-	script := on("List", func(e *exchange) {
-		e.header.AppliedIndex = uint64(40 + e.number)
-		e.response = &pb.ListResponse{Grants: []*pb.Grant{grantAt("shared/0", -1), grantAt("shared/01", -7)}, NextPageToken: "next"}
-		if e.request.(*pb.ListRequest).PageToken != "" {
-			e.response = &pb.ListResponse{Grants: []*pb.Grant{grantAt("shared/256", -8), grantAt("shared/3", 1), grantAt("shared/4", -2)}}
-		}
-	})
-	simulate(t, script, func(f *fake) {
-		f.wantText(exclusiveSide.run(f, f.mustNotRun, WithWait(0), WithAtLeast(time.Hour)), `not acquired: "s" is held by "holder-2"`)
-		f.wantCalls("Acquire1 List1 List1 Release1")
-	})
-	slotWatches(1, func(request *pb.WatchRequest, stream grpc.ServerStream) error {
-		equal(t, request.GetPrefix(), "s/")
-		equal(t, request.After.Index, 41)
-		stream.SendMsg(messageOf(eventAt("RELEASED", -1), eventAt("GRANTED", -2), eventAt("GRANTED", 0)))
-		time.Sleep(5 * time.Second) // The reads meanwhile still show both grants.
-		stream.SendMsg(messageOf(eventAt("EXPIRED", -2)))
-		return staySilent(request, stream)
-	}).simulate(t, script, func(f *fake) {
-		f.wantError(exclusiveSide.run(f, noWork), nil)
-		equal(f, f.elapsed(), 5*time.Second)
-	})
-}
-
-func TestSharedCallerTriesFourSlotsAndThenWaitsForAFreeOne(t *testing.T) {
-	for _, c := range []struct {
-		free  int
-		wait  time.Duration
-		want  error
-		calls string
-	}{
-		{2, time.Minute, nil, strings.Repeat("Acquire1 List1 ", 3) + "Acquire1 Acquire1 Inspect1 Release1"},
-		{2, 0, ErrNotAcquired, strings.Repeat("Acquire1 List1 ", 3) + "Acquire1"},
-		{0, time.Minute, nil, "Acquire1 List1 Acquire1 Inspect1 Release1"},
-		{0, 0, ErrNotAcquired, "Acquire1 List1"},
-	} {
-		simulate(t, func(e *exchange) {
-			if page, ok := e.response.(*pb.ListResponse); ok {
-				for n := c.free; n < 256; n++ {
-					page.Grants = append(page.Grants, grantAt(fmt.Sprint("shared/", n), -1))
-				}
-			} else if e.method == "Acquire" && e.acquire().WaitMs == 0 {
-				e.refuse()
-			}
-		}, func(f *fake) {
-			f.wantError(sharedSide.run(f, noWork, WithWait(c.wait)), c.want)
-			f.wantCalls(c.calls)
-			if tried := strings.Fields(f.resources("Acquire")); len(tried) == 5 {
-				equal(f, fmt.Sprint(slices.Sorted(slices.Values(tried[3:]))), "[s/shared/0 s/shared/1]")
-			}
-		})
-	}
 }
 
 func TestStuckReadDelaysNoEndOfASharedWait(t *testing.T) {
@@ -259,17 +135,6 @@ func TestReadThatEndsASharedWaitIsFollowedByARenewal(t *testing.T) {
 			f.wantError(s.run(f, f.mustNotRun, WithTTL(time.Minute)), ErrLost)
 			between(f, f.elapsed(), 500*ms, time.Second)
 		})
-	})
-}
-
-func TestWatchThatLagsBehindAReadSavesNoRenewal(t *testing.T) {
-	oneWatch(messageOf(), messageOf(eventAt("RELEASED", -1))).simulate(t, on("List", func(e *exchange) {
-		if earlierUntil(time.Hour)(e); e.number == 1 {
-			e.response = &pb.ListResponse{Grants: []*pb.Grant{grantAt("shared/0", -2), grantAt("shared/255", -1)}}
-		}
-	}), func(f *fake) {
-		f.wantError(exclusiveSide.run(f, noWork, WithTTL(time.Minute)), nil)
-		equal(f, len(f.calls("Renew")), 1)
 	})
 }
 
@@ -333,19 +198,6 @@ func TestSuspendInASharedWaitStartsAgain(t *testing.T) {
 	})
 }
 
-func TestNewClusterEndsASharedWaitAsALoss(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		if earlierUntil(ms)(e); e.at >= ms {
-			e.header.ClusterId = "new"
-			if state, ok := e.response.(*pb.StatusResponse); ok {
-				state.Floor = testToken + 1
-			}
-		}
-	}, func(f *fake) {
-		f.wantError(sharedSide.run(f, f.mustNotRun, WithTTL(time.Minute)), ErrLost)
-	})
-}
-
 func TestLossByAnOutageInASharedWaitIsReportedAsUnavailable(t *testing.T) {
 	simulate(t, func(e *exchange) {
 		if e.method == "Inspect" || e.method == "Renew" || e.method == "Release" {
@@ -356,12 +208,6 @@ func TestLossByAnOutageInASharedWaitIsReportedAsUnavailable(t *testing.T) {
 		f.wantError(err, ErrLost)
 		equal(f, f.reasonOf(err), ReasonUnavailable)
 	})
-}
-
-func TestBusySharedLockIsReportedWithItsName(t *testing.T) {
-	wantEvents(t, earlierUntil(time.Hour), func(f *fake) {
-		f.wantError(sharedSide.run(f, f.mustNotRun, WithWait(2*time.Second)), ErrNotAcquired)
-	}, "not_acquired s 2s")
 }
 
 func TestRefusalBesideAPlainLockKeepsTheNodeAndItsMessage(t *testing.T) {

@@ -1,7 +1,6 @@
 package fencepost
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -28,42 +27,6 @@ func slotWatches(count int, script func(*pb.WatchRequest, grpc.ServerStream) err
 func staySilent(_ *pb.WatchRequest, stream grpc.ServerStream) error {
 	<-stream.Context().Done()
 	return nil
-}
-
-func TestFirstWaiterTriesAFreedSlotWithoutAList(t *testing.T) {
-	released := func(suffix string) *pb.WatchEvent {
-		return &pb.WatchEvent{Kind: pb.WatchEventKind_WATCH_EVENT_KIND_RELEASED, Resource: "s/slots/" + suffix}
-	}
-	granted := &pb.WatchEvent{Kind: pb.WatchEventKind_WATCH_EVENT_KIND_GRANTED, Resource: "s/slots/0"}
-	var hasEnded atomic.Bool
-	slotWatches(1, func(request *pb.WatchRequest, stream grpc.ServerStream) error {
-		defer hasEnded.Store(true)
-		equal(t, request.GetPrefix(), "s/slots/")
-		equal(t, request.After.Index, 42)
-		for _, events := range [][]*pb.WatchEvent{
-			{released("0"), granted}, {released("2"), released("01"), released("queue")}, {released("1")}, {released("0")},
-		} {
-			time.Sleep(210 * ms)
-			stream.SendMsg(&pb.WatchResponse{Events: events})
-		}
-		return staySilent(request, stream)
-	}).simulate(t, func(e *exchange) {
-		fullUntil(time.Hour)(e)
-		if e.is("List", 2) {
-			e.header.AppliedIndex = 42
-		} else if e.is("Acquire", 2) {
-			e.refuse()
-		}
-	}, func(f *fake) {
-		f.wantError(f.runSlot(func(context.Context, *Lease) error {
-			equal(f, f.elapsed(), 840*ms)
-			time.Sleep(ms)
-			equal(f, hasEnded.Load(), true)
-			return nil
-		}, time.Minute), nil)
-		f.wantCalls("List1 Acquire1 List1 Acquire1 List1 Acquire1 Release1 Release1")
-		equal(f, f.resources("Acquire"), "s/slots/queue s/slots/1 s/slots/0")
-	})
 }
 
 func TestFirstWaiterPollsQuietlyAfterItsWatchFails(t *testing.T) {

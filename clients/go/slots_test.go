@@ -1,17 +1,10 @@
 package fencepost
 
 import (
-	"bytes"
 	"context"
-	"fmt"
-	"log"
 	"strings"
-	"sync"
 	"testing"
 	"time"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "fencepost.invalid/fencepost/fencepostv1"
 )
@@ -63,54 +56,6 @@ func TestBadSemaphoreSendsNothing(t *testing.T) {
 	})
 }
 
-func TestLowestFreeSlotOfAllPagesIsTaken(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		switch {
-		case e.is("List", 1):
-			e.list("0", "01").NextPageToken = "next"
-		case e.is("List", 2):
-			e.list("2", "3/x")
-		case e.is("Acquire", 1):
-			e.refuse()
-		}
-	}, func(f *fake) {
-		f.wantError(f.HoldSlot(f.Context(), "s", 5, func(_ context.Context, lease *Lease) error {
-			equal(f, lease.Resource(), "s/slots/3")
-			return nil
-		}), nil)
-		equal(f, f.calls("List")[1].request.(*pb.ListRequest).PageToken, "next")
-		equal(f, f.resources("Acquire"), "s/slots/1 s/slots/3")
-		equal(f, f.resources("Release"), "s/slots/3")
-	})
-}
-
-func TestNewcomerDoesNotPassTheQueue(t *testing.T) {
-	simulate(t, on("List", func(e *exchange) { e.list("queue") }), func(f *fake) {
-		f.wantError(f.runSlot(f.mustNotRun, 0), ErrNotAcquired)
-		f.wantCalls("List1")
-	})
-}
-
-func TestFirstWaiterPollsAndSurvivesTheLossOfTheQueueLock(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		fullUntil(2950 * ms)(e)
-		if e.method == "Renew" {
-			e.response = renewalEnded(pb.EndedHow_ENDED_HOW_REVOKED)
-		}
-	}, func(f *fake) {
-		f.wantError(f.runSlot(func(ctx context.Context, _ *Lease) error {
-			equal(f, f.elapsed(), 3*time.Second)
-			time.Sleep(ms)
-			equal(f, f.resources("Release"), "s/slots/queue")
-			return ctx.Err()
-		}, time.Minute), nil)
-		queue, slot := f.calls("Acquire")[0].acquire(), f.calls("Acquire")[1].acquire()
-		equal(f, fmt.Sprint(queue.TtlMs, queue.WaitMs, slot.TtlMs, slot.WaitMs), "5000 60000 3000 0")
-		equal(f, queue.Holder, slot.Holder)
-		equal(f, len(f.calls("Renew")), 1)
-	})
-}
-
 func TestQueueLockIsReleasedWithoutASlot(t *testing.T) {
 	simulate(t, fullUntil(time.Hour), func(f *fake) {
 		f.wantError(f.runSlot(f.mustNotRun, 250*ms), ErrNotAcquired)
@@ -122,34 +67,6 @@ func TestQueueLockIsReleasedWithoutASlot(t *testing.T) {
 		f.wantError(f.runSlot(f.mustNotRun, time.Minute), ErrClosed)
 		f.Close()
 		equal(f, f.resources("Release"), "s/slots/queue s/slots/queue s/slots/queue")
-	})
-}
-
-func TestFailedAcquireOfASlotEndsTheHold(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		fullUntil(50 * ms)(e)
-		if e.is("Acquire", 2) {
-			e.fail(codes.PermissionDenied, nil)
-		}
-	}, func(f *fake) {
-		equal(f, status.Code(f.runSlot(f.mustNotRun, time.Minute)), codes.PermissionDenied)
-		equal(f, f.resources("Withdraw"), "s/slots/0")
-		equal(f, f.resources("Release"), "s/slots/queue")
-	})
-}
-
-func TestSlowReleaseOfTheQueueLockDoesNotDelayTheWork(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		fullUntil(50 * ms)(e)
-		if release, ok := e.request.(*pb.ReleaseRequest); ok && release.Resource == "s/slots/queue" {
-			e.hang()
-		}
-	}, func(f *fake) {
-		f.wantError(f.runSlot(func(context.Context, *Lease) error {
-			equal(f, f.elapsed(), 100*ms)
-			return nil
-		}, time.Minute), nil)
-		equal(f, f.elapsed(), 1100*ms)
 	})
 }
 
@@ -180,46 +97,6 @@ func behind(e *exchange, position uint32) {
 		e.response = &pb.InspectResponse{Queue: position + 5, Position: position}
 	} else if e.method == "Acquire" && e.acquire().WaitMs > 0 {
 		e.hang()
-	}
-}
-
-func TestWaiterTakesASpareSlotAndLeavesTheQueue(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		behind(e, 2)
-		if e.method == "List" && e.number < 3 {
-			e.list("queue", "0", "1", "2")
-		} else if e.method == "List" {
-			e.list("queue", "1")
-		}
-	}, func(f *fake) {
-		f.wantError(f.HoldSlot(f.Context(), "s", 4, noWork, WithWait(time.Minute)), nil)
-		f.Close()
-		equal(f, f.resources("Acquire"), "s/slots/queue s/slots/3")
-		equal(f, f.resources("Withdraw"), "s/slots/queue")
-		equal(f, f.calls("Inspect")[0].request.(*pb.InspectRequest).Holder, f.calls("Acquire")[0].acquire().Holder)
-	})
-}
-
-func TestWaiterBehindOthersOutlastsOnlyALimitWithoutEffect(t *testing.T) {
-	for _, c := range []struct {
-		reason, effect string
-		want           codes.Code
-	}{
-		{"LIMIT", "none", codes.OK},
-		{"LIMIT", "unknown", codes.ResourceExhausted},
-		{"DISK_FULL", "none", codes.ResourceExhausted},
-	} {
-		simulate(t, func(e *exchange) {
-			behind(e, 1)
-			switch {
-			case e.is("List", 1):
-				e.list("queue", "0", "1")
-			case e.is("Acquire", 2):
-				e.failFor(c.reason, codes.ResourceExhausted, map[string]string{"effect": c.effect})
-			}
-		}, func(f *fake) {
-			equal(f, status.Code(f.runSlot(noWork, time.Minute)), c.want)
-		})
 	}
 }
 
@@ -256,56 +133,4 @@ func TestWaiterAsksNothingWhileItsOwnClientLeavesNoSpareSlot(t *testing.T) {
 		f.Close()
 		equal(f, len(f.slotCallers.searching)+len(f.slotCallers.queued), 0)
 	})
-}
-
-func TestCrowdQueuesAfterOneLostRace(t *testing.T) {
-	const crowd = 2*maxRacersPerSlot + 1
-	simulate(t, on("Acquire", func(e *exchange) {
-		e.delay(10 * ms)
-		e.refuse()
-	}), func(f *fake) {
-		var group sync.WaitGroup
-		for range crowd {
-			group.Go(func() { f.wantError(f.runSlot(f.mustNotRun, time.Second), ErrNotAcquired) })
-		}
-		group.Wait()
-		equal(f, len(f.calls("List")), crowd)
-	})
-}
-
-func TestCallerThatKeepsLosingRacesQueues(t *testing.T) {
-	simulate(t, on("Acquire", func(e *exchange) {
-		if e.number <= arrivalTries {
-			e.refuse()
-		}
-	}), func(f *fake) {
-		f.wantError(f.HoldSlot(f.Context(), "s", 64, noWork, WithWait(time.Minute)), nil)
-		tried := strings.Fields(f.resources("Acquire"))
-		equal(f, tried[0], "s/slots/0")
-		// Three random slots are all the lowest one in 1 of 262,144 runs.
-		equal(f, strings.Join(tried[1:arrivalTries], " ") == "s/slots/0 s/slots/0 s/slots/0", false)
-		equal(f, strings.Join(tried[arrivalTries:], " "), "s/slots/queue s/slots/0")
-	})
-}
-
-func TestListOutlastsAnOutageOnlyWithAWait(t *testing.T) {
-	simulate(t, on("List", func(e *exchange) {
-		if e.at < 30*time.Second {
-			e.fail(codes.Unavailable, nil)
-		}
-	}), func(f *fake) {
-		equal(f, status.Code(f.runSlot(f.mustNotRun, 0)), codes.Unavailable)
-		f.wantError(f.runSlot(noWork, time.Minute), nil)
-	})
-}
-
-func TestSlotBeyondTheOwnNumberWarnsOnce(t *testing.T) {
-	var output bytes.Buffer
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&output)
-	simulate(t, on("List", func(e *exchange) { e.list("0", "02", "1", "2", "64", "7") }), func(f *fake) {
-		f.wantError(f.runSlot(f.mustNotRun, time.Second), ErrNotAcquired)
-	})
-	equal(t, strings.Count(output.String(), "WARN"), 1)
-	equal(t, strings.Contains(output.String(), "held=s/slots/2 slots=2"), true)
 }

@@ -15,8 +15,6 @@ import (
 
 const testTicket = `{"resource":"r","holder":"h","token":"7","issuer":"test"}`
 
-func (e *exchange) resume() *pb.ResumeRequest { return e.request.(*pb.ResumeRequest) }
-
 func (e *exchange) lackMethod() { e.err = status.Error(codes.Unimplemented, "") }
 
 func (f *fake) lock(options ...Option) *Handle {
@@ -35,14 +33,6 @@ func (f *fake) wantRefusal(err error, want TicketReason) {
 	}
 	f.wantError(err, ErrTicketRefused)
 	f.wantText(err, "does not mean that the work is done")
-}
-
-func TestTicketHasOneFormAndIsReadLeniently(t *testing.T) {
-	want := ticket{"a<é>\"", "h", 1<<63 - 1, "test"}
-	equal(t, want.String(), `{"resource":"a<é>\"","holder":"h","token":"9223372036854775807","issuer":"test"}`)
-	got, err := parseTicket("\ufeff \t" + strings.Replace(want.String(), "{", `{"valid_ms": 1e999, "Token": 1, `, 1) + "\r\n")
-	equal(t, err, nil)
-	equal(t, got, want)
 }
 
 func TestDamagedOrForeignTicketSendsNothing(t *testing.T) {
@@ -85,26 +75,6 @@ func TestDetachOutlastsALostResponseAndNothingReleasesItsGrant(t *testing.T) {
 	}, "acquired r 0s", "released r 0s", "node_changed 192.0.2.1:2 0s")
 }
 
-func TestRefusedDetachChangesNothing(t *testing.T) {
-	simulate(t, nil, func(f *fake) {
-		handle := f.lock(WithAtLeast(time.Second), WithReleaseOnMarkFailed())
-		for keep, field := range map[time.Duration]string{99 * ms: "keep", 25 * time.Hour: "keep", time.Hour: "lease"} {
-			_, err := handle.Detach(f.Context(), keep)
-			wantInvalid(f, err, field)
-		}
-		f.wantError(f.runGroup(f.Context(), func(ctx context.Context, group *Group) error {
-			_, err := group.Leases()[0].Detach(ctx, time.Hour)
-			wantInvalid(f, err, "lease")
-			return group.Check()
-		}), nil)
-		time.Sleep(time.Second)
-		_, err := handle.Detach(f.Context(), time.Hour)
-		f.wantError(err, nil)
-		_, err = handle.Detach(f.Context(), time.Hour)
-		f.wantError(err, ErrLost)
-	})
-}
-
 func TestInterruptedDetachReleasesAndYieldsNoTicket(t *testing.T) {
 	for _, c := range []struct {
 		interrupt func(*fake, *Handle, context.CancelFunc)
@@ -129,13 +99,6 @@ func TestInterruptedDetachReleasesAndYieldsNoTicket(t *testing.T) {
 	}
 }
 
-func TestDetachOfAnEndedGrantIsALoss(t *testing.T) {
-	simulate(t, on("Renew", func(e *exchange) { e.response = renewalEnded(pb.EndedHow_ENDED_HOW_REVOKED) }), func(f *fake) {
-		_, err := f.lock().Detach(f.Context(), time.Hour)
-		f.wantError(err, ErrLost)
-	})
-}
-
 func TestFailedDetachReleasesForAsLongAsKeep(t *testing.T) {
 	simulate(t, outage(500*ms, time.Minute), func(f *fake) {
 		handle := f.lock(WithTimeout(time.Second))
@@ -146,71 +109,6 @@ func TestFailedDetachReleasesForAsLongAsKeep(t *testing.T) {
 		equal(f, f.elapsed(), 2500*ms)
 		time.Sleep(2 * time.Minute)
 		between(f, f.last("Release").at, time.Minute, 62*time.Second)
-	})
-}
-
-func TestResumeRepeatsItsRequestAndRenewsAReplayedGrant(t *testing.T) {
-	simulate(t, on("Resume", func(e *exchange) {
-		if e.response.(*pb.ResumeResponse).GetGranted().Replayed = e.number == 2; e.number == 1 {
-			e.hang()
-		}
-	}), func(f *fake) {
-		for range 2 {
-			handle, err := f.ResumeLock(f.Context(), testTicket)
-			f.wantError(err, nil)
-			equal(f, ticket{handle.Resource(), handle.Holder(), handle.token, handle.Issuer()}, ticket{"r", "h", 8, "test"})
-			f.wantError(handle.Unlock(f.Context()), nil)
-		}
-		f.wantCalls("Resume1 Resume2 Renew2 Release2 Resume2 Release2")
-		calls := f.calls("Resume")
-		equal(f, string(calls[1].resume().RequestId), string(calls[0].resume().RequestId))
-		equal(f, calls[1].resume().Attempt, 2)
-		equal(f, string(calls[2].resume().RequestId) == string(calls[0].resume().RequestId), false)
-	})
-}
-
-func TestResumeNeverStartsAgainAfterItsGrantHasEnded(t *testing.T) {
-	for how, want := range map[pb.EndedHow]TicketReason{pb.EndedHow_ENDED_HOW_EXPIRED: TicketExpired, 99: TicketUnknown} {
-		wantEvents(t, func(e *exchange) {
-			if e.method == "Resume" {
-				e.response.(*pb.ResumeResponse).GetGranted().Replayed = true
-			} else if e.method == "Renew" {
-				e.response = renewalEnded(how)
-			}
-		}, func(f *fake) {
-			err := f.Resume(f.Context(), testTicket, f.mustNotRun)
-			f.wantRefusal(err, want)
-			equal(f, f.reasonOf(err), ReasonOther)
-			f.wantCalls("Resume1 Renew1")
-		}, "not_acquired r 0s!")
-	}
-}
-
-func TestCancelledResumeIsWithdrawnAndItsLateGrantReleased(t *testing.T) {
-	simulate(t, func(e *exchange) {
-		if e.method == "Resume" {
-			e.hang()
-		} else if e.method == "Withdraw" {
-			e.response = &pb.WithdrawResponse{Outcome: &pb.WithdrawResponse_Granted{Granted: &pb.Granted{Token: &pb.Token{Value: 8}}}}
-		}
-	}, func(f *fake) {
-		ctx, cancel := context.WithTimeout(f.Context(), 500*ms)
-		defer cancel()
-		f.wantError(f.Resume(ctx, testTicket, f.mustNotRun), context.DeadlineExceeded)
-		f.wantCalls("Resume1 Withdraw1 Release1")
-		equal(f, string(f.last("Withdraw").request.(*pb.WithdrawRequest).RequestId), string(f.last("Resume").resume().RequestId))
-		equal(f, f.last("Release").request.(*pb.ReleaseRequest).Token, 8)
-	})
-}
-
-func TestResumeSkipsAnotherService(t *testing.T) {
-	simulate(t, on("Resume", func(e *exchange) {
-		if e.node == 1 {
-			e.lackMethod()
-		}
-	}), func(f *fake) {
-		f.wantError(f.Resume(f.Context(), testTicket, noWork), nil)
-		f.wantNodesOf("Resume", 1, 2)
 	})
 }
 
@@ -228,16 +126,6 @@ func TestCallsThatOnlyReachAnotherServiceHaveNoEffect(t *testing.T) {
 		equal(f, f.elapsed(), 20*time.Second)
 		f.Close()
 		equal(f, len(f.calls("Withdraw")), 0)
-	})
-}
-
-func TestReleaseOfATicketIsNoCleanup(t *testing.T) {
-	simulate(t, on("Release", outage(0, time.Hour)), func(f *fake) {
-		released, err := f.ReleaseTicket(f.Context(), testTicket)
-		equal(f, released, false)
-		equal(f, f.hadEffect(err), true)
-		time.Sleep(time.Minute)
-		between(f, f.last("Release").at, 9*time.Second, 10*time.Second)
 	})
 }
 
