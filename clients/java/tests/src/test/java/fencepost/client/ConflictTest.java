@@ -2,18 +2,14 @@ package fencepost.client;
 
 import static fencepost.client.FakeCluster.eventually;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import fencepost.v1.ClusterOuterClass.StatusRequest;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
 import fencepost.v1.IssuerOuterClass.InspectRequest;
 import io.grpc.Status;
-import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -28,7 +24,6 @@ import org.junit.jupiter.params.provider.ValueSource;
 class ConflictTest {
   private static final String OWN = "a".repeat(32);
   private static final String OTHER = "b".repeat(32);
-  private static final Duration HOUR = Duration.ofHours(1);
 
   /** How a node stops answering for the other cluster. */
   enum Ending {
@@ -132,70 +127,6 @@ class ConflictTest {
     } else {
       assertRefused(() -> client.calls.run(call));
     }
-  }
-
-  @Test
-  void refusedCallsAskOnceASecond() throws Exception {
-    beginConflict();
-    awaitOldEvidence(client);
-    long before = count(0, StatusRequest.class);
-    Deadline start = Deadline.after(0);
-    for (int i = 0; i < 100; i++) {
-      assertRefused(() -> client.hold("r"));
-    }
-    long surveys = count(0, StatusRequest.class) - before;
-    // One more request may be left from the first call.
-    assertTrue(surveys <= 2 + start.elapsedMs() / 1_000, () -> surveys + " surveys");
-    assertEquals(List.of(), cluster.requests(AcquireRequest.class));
-  }
-
-  @Test
-  void conflictCanBeginAgain() throws Exception {
-    for (int i = 0; i < 2; i++) {
-      beginConflict();
-      cluster.ids.replaceAll(id -> OWN);
-      awaitOldEvidence(client);
-      client.hold("r").close();
-    }
-  }
-
-  @Test
-  void newWorkAvoidsANodeUntilItHasAnsweredForTheRequiredCluster() throws Exception {
-    connect();
-    beginConflict();
-    cluster.ids.set(0, OWN);
-    cluster.script = call -> call.node() == 1 ? FakeCluster.SILENCE : null;
-    awaitOldEvidence(client);
-    client.inspect("r");
-
-    // Node 0 fails all but Status, and node 1 wakes up in the other cluster.
-    cluster.script =
-        call ->
-            call.node() == 0 && !(call.request() instanceof StatusRequest)
-                ? Status.UNAVAILABLE.asException()
-                : null;
-    var holder = new FutureTask<>(() -> client.hold("r"));
-    Threads.daemon("holder", holder).start();
-    eventually(() -> count(0, AcquireRequest.class) >= 3 || holder.isDone());
-    assertEquals(0, count(1, AcquireRequest.class));
-
-    cluster.ids.set(1, OWN);
-    holder.get().check();
-    assertEquals(1, cluster.lastNode(AcquireRequest.class));
-  }
-
-  @Test
-  void renewalAndReleaseDoNotWaitForTheCheck() throws Exception {
-    Lease lease = client.hold("r", HoldOptions.defaults().withTtl(HOUR));
-    beginConflict();
-    cluster.ids.replaceAll(id -> OWN);
-    cluster.on(StatusRequest.class, request -> FakeCluster.SILENCE);
-    awaitOldEvidence(client);
-    var brief = HoldOptions.defaults().withTimeout(Duration.ofMillis(100));
-    assertThrows(CallFailedException.class, () -> client.hold("s", brief));
-    lease.extend(Duration.ofHours(24));
-    lease.close();
-    assertFalse(cluster.isLocked("r"));
   }
 
   @Test

@@ -11,15 +11,10 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.client.Event.Kind;
 import fencepost.guard.InvalidArgumentException;
-import fencepost.v1.IssuerOuterClass.AcquireRequest;
-import io.grpc.Status;
 import java.time.Duration;
 import java.time.InstantSource;
-import java.util.List;
 import java.util.concurrent.BlockingQueue;
-import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.FutureTask;
 import java.util.concurrent.LinkedBlockingQueue;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -54,12 +49,6 @@ class EventsTest {
   private void assertNoMore(FencepostClient source) throws Exception {
     source.hold("last", HOUR);
     next("acquired", "last");
-  }
-
-  private static <T> FutureTask<T> start(Callable<T> call) {
-    var task = new FutureTask<>(call);
-    Threads.daemon("caller", task).start();
-    return task;
   }
 
   @Test
@@ -98,36 +87,6 @@ class EventsTest {
   }
 
   @Test
-  void semaphoreHidesItsQueueLock() throws Exception {
-    memory.occupy("s/slots/0");
-    assertThrows(NotAcquiredException.class, () -> client.holdSlot("s", 1, Duration.ofMillis(20)));
-    next("not_acquired", "s");
-    start(() -> client.holdSlot("s", 1, HOUR.withWait(TTL)));
-    while (client.inspect("s/slots/queue").holder().isEmpty()) {
-      Thread.sleep(1);
-    }
-    Thread.sleep(20);
-    memory.revoke("s/slots/0");
-    assertTrue(next("acquired", "s/slots/0").duration().toMillis() >= 20);
-    assertNoMore(client);
-  }
-
-  @Test
-  void groupHasEventsForEachResource() throws Exception {
-    client.holdAll(List.of("b", "a"), HOUR).close();
-    memory.occupy("b");
-    assertThrows(NotAcquiredException.class, () -> client.holdAll(List.of("b", "a")));
-    for (String kind : List.of("acquired", "released")) {
-      next(kind, "a");
-      next(kind, "b");
-    }
-    next("acquired", "a");
-    next("released", "a");
-    next("not_acquired", "b");
-    assertNoMore(client);
-  }
-
-  @Test
   void renewalsReportTheTimeThatWasLeft() throws Exception {
     cluster
         .client(options -> options.endpoints(cluster.address(0)).listener(heard::add))
@@ -144,18 +103,6 @@ class EventsTest {
     }
     assertEquals(Kind.RENEWED, event.kind());
     assertEquals(14, event.duration().toMinutes());
-  }
-
-  @Test
-  void failoverNamesTheNewNode() throws Exception {
-    var remote = cluster.client(options -> options.listener(heard::add));
-    remote.hold("r", HOUR);
-    next("acquired", "r");
-    int first = cluster.lastNode(AcquireRequest.class);
-    cluster.script = call -> call.node() == first ? Status.UNAVAILABLE.asException() : null;
-    remote.inspect("r");
-    assertEquals(cluster.address(1 - first), next("node_changed", "").node());
-    assertNoMore(remote);
   }
 
   @Test

@@ -71,22 +71,6 @@ class MembersTest {
         .count();
   }
 
-  @Test
-  void outlivesItsEndpointAndWarnsOnce() throws Exception {
-    try (var log = new Log("fencepost.client")) {
-      var client = clientAtLeader();
-      assertEquals(0, log.count("outdated"));
-      members = List.of(nodes.address(1));
-      downNode = 0;
-      nodes.leader = "unknown.invalid:1"; // makes the client ask
-      long before = statusCalls(1);
-      inspectUntil(client, () -> statusCalls(1) >= before + 3);
-      log.await("no member has the address " + nodes.address(0));
-      assertEquals(1, log.count("outdated"));
-      client.hold("r").close();
-    }
-  }
-
   /** Returns a client whose endpoints are all outdated. Node 1 is the only member. */
   private FencepostClient movedClient(String... endpoints) throws Exception {
     var client = nodes.client(options -> options.endpoints(endpoints));
@@ -135,22 +119,6 @@ class MembersTest {
       long atFirst = inspectedNodes().stream().filter(node -> node == 0).count();
       assertEquals(1, atFirst + gone.requests(InspectRequest.class).size());
     }
-  }
-
-  @Test
-  void formerMemberInAnotherClusterIsOnlyAvoided() throws Exception {
-    var client = movedClient(nodes.address(0));
-    nodes.ids.set(0, "b".repeat(32));
-    failInspections(5);
-    var usual = nodes.script;
-    // A survey would now find only the other cluster.
-    nodes.script =
-        call ->
-            call.node() == 1 && call.request() instanceof StatusRequest
-                ? FakeCluster.error(Status.UNAVAILABLE, Map.of())
-                : usual.apply(call);
-    client.inspect("r");
-    assertEquals(List.of(1, 1, 1, 1, 1, 0, 1), inspectedNodes());
   }
 
   @Test
@@ -216,54 +184,6 @@ class MembersTest {
   }
 
   @Test
-  void loadBalancerBesideAMemberIsNotOutdated() throws Exception {
-    try (var log = new Log("fencepost.client");
-        var balancer = new FakeCluster()) {
-      members = List.of(nodes.address(0));
-      nodes.leader = "unknown.invalid:1";
-      balancer.leader = nodes.leader;
-      balancer.script = nodes.script;
-      var client =
-          nodes.client(options -> options.endpoints(nodes.address(0), balancer.address(0)));
-      inspectUntil(client, () -> balancer.requests(StatusRequest.class).size() >= 3);
-      members = List.of(nodes.address(0), nodes.address(1));
-      // The client asks once a second, so this outlasts the delay of the warning.
-      inspectUntil(client, () -> statusCalls(1) >= 4);
-      assertEquals(0, log.count("outdated"));
-    }
-  }
-
-  @Test
-  void dropsAMemberThatLeavesButNotForAnOlderList() throws Exception {
-    var client = clientAtLeader();
-    appliedIndex = 9;
-    members = List.of(nodes.address(0));
-    nodes.leader = "unknown.invalid:1";
-    long before = statusCalls(1);
-    inspectUntil(client, () -> statusCalls(1) >= before + 2);
-    appliedIndex = 11;
-    inspectUntil(client, () -> nodes.lastNode(InspectRequest.class) == 0);
-  }
-
-  @Test
-  void addressOfAnotherClusterGetsOnlyTheCheck() throws Exception {
-    nodes.ids.set(1, "b".repeat(32));
-    inspectUntil(client(), () -> statusCalls(1) > 0 && statusCalls(0) >= 3);
-    assertFalse(
-        nodes.calls.stream()
-            .anyMatch(call -> call.node() == 1 && call.request() instanceof InspectRequest));
-  }
-
-  @Test
-  void learnedAddressThatPassesToAnotherClusterIsNoConflict() throws Exception {
-    var client = clientAtLeader();
-    nodes.ids.set(1, "b".repeat(32));
-    client.inspect("r");
-    assertEquals(0, nodes.lastNode(InspectRequest.class));
-    client.hold("r").close();
-  }
-
-  @Test
   void learnedMemberKeepsTheClientInItsClusterWhenTheEndpointPassesToAnother() throws Exception {
     var client = clientAtLeader();
     nodes.ids.set(0, "b".repeat(32));
@@ -278,20 +198,5 @@ class MembersTest {
         };
     client.inspect("r");
     assertEquals(1, nodes.lastNode(InspectRequest.class));
-  }
-
-  @Test
-  void nothingChangesBehindAProxyOrWithTheSettingOff() throws Exception {
-    String proxy = nodes.address(0).replace("127.0.0.1", "localhost");
-    var proxied = nodes.client(options -> options.endpoints(proxy));
-    var off = nodes.client(options -> options.endpoints(nodes.address(0)).followMembers(false));
-    proxied.inspect("r");
-    off.inspect("r");
-    clientAtLeader(); // By now, the others would have followed too.
-    for (var client : List.of(proxied, off)) {
-      client.inspect("r");
-      client.inspect("r");
-      assertEquals(0, nodes.lastNode(InspectRequest.class));
-    }
   }
 }

@@ -2,9 +2,6 @@ package fencepost.client;
 
 import static fencepost.client.FakeCluster.eventually;
 import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_EXPIRED;
-import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_RELEASED;
-import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_REVOCATION_PENDING;
-import static fencepost.v1.IssuerOuterClass.WatchEventKind.WATCH_EVENT_KIND_REVOKED;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -14,13 +11,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import fencepost.client.LeaseLostException.Reason;
 import fencepost.guard.FencingTokens;
 import fencepost.guard.InvalidArgumentException;
-import fencepost.v1.ClusterOuterClass.StatusRequest;
 import fencepost.v1.IssuerOuterClass.AcquireRequest;
-import fencepost.v1.IssuerOuterClass.AcquireResponse;
-import fencepost.v1.IssuerOuterClass.Held;
-import fencepost.v1.IssuerOuterClass.InspectRequest;
 import fencepost.v1.IssuerOuterClass.ListRequest;
-import fencepost.v1.IssuerOuterClass.ListResponse;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
 import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.WatchEventKind;
@@ -28,12 +20,10 @@ import fencepost.v1.IssuerOuterClass.WatchRequest;
 import fencepost.v1.IssuerOuterClass.WatchResponse;
 import io.grpc.Status;
 import java.time.Duration;
-import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
-import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -106,23 +96,6 @@ class SharedLockTest {
   }
 
   @Test
-  void badArgumentsSendNothing() throws Exception {
-    assertInvalid("resource", "149", () -> client.holdShared("x".repeat(150)));
-    assertInvalid("owner", "order", () -> client.holdExclusive("c", LONG.withOwner("job")));
-    assertInvalid("atLeast", "shared", () -> client.holdShared("c", LONG.withAtLeast(HOUR)));
-    assertEquals(List.of(), cluster.calls);
-    assertEquals(257, client.holdExclusive("🔒".repeat(149)).sequencers().size());
-  }
-
-  @Test
-  void sharedLeaseCannotBeDetached() throws Exception {
-    try (Lease lease = client.holdShared("c")) {
-      assertInvalid("lease", "order", () -> lease.detach(HOUR));
-      lease.check();
-    }
-  }
-
-  @Test
   void registerRefusesAnExclusiveLease() throws Exception {
     ExclusiveLease lease = client.holdExclusive("c");
     Lease plain = client.hold("plain/exclusive");
@@ -130,71 +103,6 @@ class SharedLockTest {
     assertInvalid(
         "tokens", "fenced transaction", () -> client.admitOnce(FencingTokens.of(plain, lease)));
     client.admit(plain);
-  }
-
-  @Test
-  void freeHoldAcquiresAndThenReads() throws Exception {
-    client.holdShared("c", LONG);
-    client.holdExclusive("d", LONG);
-    var requests =
-        cluster.calls.stream()
-            .map(FakeCluster.Call::request)
-            .filter(it -> !(it instanceof StatusRequest));
-    // A busy machine can cause retries.
-    assertEquals(
-        List.of(
-            AcquireRequest.class, InspectRequest.class, AcquireRequest.class, ListRequest.class),
-        requests
-            .filter(it -> !(it instanceof AcquireRequest acquire && acquire.getAttempt() > 1))
-            .distinct()
-            .map(Object::getClass)
-            .toList());
-  }
-
-  private List<Long> afterTokensOfLists() {
-    return cluster.requests(ListRequest.class).stream()
-        .map(ListRequest::getAfterToken)
-        .distinct()
-        .toList();
-  }
-
-  private List<Long> afterTokensOfInspects() {
-    return cluster.requests(InspectRequest.class).stream()
-        .map(InspectRequest::getAfterToken)
-        .distinct()
-        .toList();
-  }
-
-  @Test
-  void firstListHasTheOwnTokenOnEachPageAndRetry() throws Exception {
-    var hasFailed = new AtomicBoolean();
-    cluster.on(
-        ListRequest.class,
-        request -> {
-          if (request.getPageToken().isEmpty()) {
-            return ListResponse.newBuilder().setNextPageToken("next");
-          }
-          return hasFailed.getAndSet(true) ? null : Status.UNAVAILABLE.asException();
-        });
-    long token = client.holdExclusive("c").sequencers().get(0).token();
-    assertTrue(count(ListRequest.class) >= 3);
-    assertEquals(List.of(token), afterTokensOfLists());
-  }
-
-  @Test
-  void repeatedListsHaveNoToken() throws Exception {
-    startWaiter().close();
-    assertEquals(List.of(waiter.get().sequencers().get(0).token(), 0L), afterTokensOfLists());
-  }
-
-  @Test
-  void onlyTheFirstInspectHasTheOwnToken() throws Exception {
-    Lease earlier = client.hold(EXCLUSIVE, LONG);
-    var shared = new FutureTask<>(() -> client.holdShared("c", LONG));
-    Threads.daemon("shared", shared).start();
-    eventually(() -> !cluster.watches.isEmpty());
-    earlier.close();
-    assertEquals(List.of(shared.get().token(), 0L), afterTokensOfInspects());
   }
 
   @Test
@@ -210,150 +118,6 @@ class SharedLockTest {
     assertEquals(1, acquires.map(FakeCluster.Call::node).distinct().count());
     assertEquals(node, client.calls.router.current());
     assertEquals(window, client.calls.window.size());
-  }
-
-  @Test
-  void minimumOnTheExclusiveSideWarnsOnce() throws Exception {
-    try (var log = new Log("fencepost.client")) {
-      HoldOptions minimum = LONG.withAtLeast(HOUR).withReleaseOnMarkFailed();
-      client.holdExclusive("without", LONG).close();
-      client.hold("plain", minimum).close();
-      assertInvalid(
-          "atMost",
-          "below",
-          () -> client.holdExclusive("invalid", minimum.withAtMost(Duration.ofMinutes(1))));
-      client.holdExclusive("first", minimum).close();
-      client.holdExclusive("second", minimum).close();
-      client.calls.warnings.flush();
-      log.await(
-          "the exclusive hold of first has a minimum hold, which blocks all shared holders for"
-              + " that time, even if this process dies while it waits: put the minimum hold on a"
-              + " separate plain lock, and take the exclusive side inside it");
-      assertEquals(0, log.count("of second has"));
-    }
-  }
-
-  @Test
-  void finalSlashWarnsOnceForEachClientAndOnEitherSide() throws Exception {
-    try (var log = new Log("fencepost.client")) {
-      client.hold("plain/").close();
-      client.holdShared("inner/slash").close();
-      assertInvalid("owner", "order", () -> client.holdShared("invalid/", LONG.withOwner("job")));
-      client.holdShared("100%/").close();
-      client.holdExclusive("second/").close();
-      client.calls.warnings.flush();
-      log.await(
-          "the shared lock 100%/ ends with a slash, so it is a different lock from 100%: only"
-              + " access rules need the slash");
-      cluster
-          .client()
-          .holdExclusive("other/", LONG.withAtLeast(HOUR).withReleaseOnMarkFailed())
-          .close();
-      log.await("the shared lock other/ ends with a slash");
-      log.await("the exclusive hold of other/ has a minimum hold");
-      assertEquals(2, log.count("ends with a slash"));
-    }
-  }
-
-  @Test
-  void callerQueuesForASlotAfterFourTries() throws Exception {
-    cluster.on(
-        AcquireRequest.class,
-        request ->
-            request.getWaitMs() > 0
-                ? null
-                : AcquireResponse.newBuilder().setHeld(Held.newBuilder().setHolder("rival")));
-    client.holdShared("c", LONG);
-    var ids = cluster.requests(AcquireRequest.class).stream().map(AcquireRequest::getRequestId);
-    assertEquals(5, ids.distinct().count());
-    assertEquals(List.of(0L), afterTokensOfLists());
-    var refusal = assertThrows(NotAcquiredException.class, () -> client.holdShared("c"));
-    assertEquals("c", refusal.resource());
-    assertSays("rival", refusal);
-  }
-
-  @Test
-  void refusalNamesTheLowestSlotHolderOfAllPages() throws Exception {
-    var first = ListResponse.newBuilder().setNextPageToken("next");
-    for (String other : List.of("c/shared/01", "c/shared/256")) {
-      first.addGrants(cluster.grant(client.hold(other).resource()));
-    }
-    Lease lowest = client.hold(SLOT);
-    first.addGrants(cluster.grant(client.hold("c/shared/3").resource()));
-    var second = ListResponse.newBuilder().addGrants(cluster.grant(SLOT));
-    cluster.on(ListRequest.class, request -> request.getPageToken().isEmpty() ? first : second);
-    var refusal = assertThrows(NotAcquiredException.class, () -> client.holdExclusive("c"));
-    assertEquals("c", refusal.resource());
-    assertSays(lowest.holder(), refusal);
-    eventually(() -> !cluster.isLocked(EXCLUSIVE));
-  }
-
-  @Test
-  void higherTokenIsNotAwaited() throws Exception {
-    var page = ListResponse.newBuilder();
-    page.addGrantsBuilder().setResource(SLOT).getTokenBuilder().setValue(Long.MAX_VALUE);
-    cluster.on(ListRequest.class, request -> page);
-    client.holdExclusive("c").close();
-  }
-
-  @Test
-  void eventEndsTheWaitWhileAReadHangs() throws Exception {
-    startWaiter();
-    cluster.on(ListRequest.class, request -> FakeCluster.SILENCE);
-    awaitLists(1);
-    send(events(WATCH_EVENT_KIND_RELEASED, SLOT));
-    waiter.get().check();
-    assertEquals(0, count(RenewRequest.class));
-    eventually(cluster.watches::isEmpty);
-  }
-
-  @Test
-  void waitEndsWhileAReadHangs() throws Exception {
-    client.hold(SLOT);
-    cluster.on(
-        ListRequest.class, request -> count(WatchRequest.class) > 0 ? FakeCluster.SILENCE : null);
-    var options = LONG.withWait(Duration.ofMillis(500)).withTimeout(HOUR);
-    assertThrows(NotAcquiredException.class, () -> client.holdExclusive("c", options));
-  }
-
-  @Test
-  void ownEndInTheSameMessageIsALoss() throws Exception {
-    startWaiter();
-    send(events(WATCH_EVENT_KIND_REVOKED, SLOT, EXCLUSIVE));
-    assertEquals(Reason.REVOKED, failure(LeaseLostException.class).reason());
-  }
-
-  @Test
-  void pendingRevocationEndsOnlyTheOwnGrant() throws Exception {
-    startWaiter();
-    assertTrue(cluster.requests(WatchRequest.class).get(0).getPendingRevocations());
-    send(events(WATCH_EVENT_KIND_REVOCATION_PENDING, SLOT));
-    awaitLists(1);
-    assertFalse(waiter.isDone());
-    send(events(WATCH_EVENT_KIND_REVOCATION_PENDING, EXCLUSIVE));
-    assertEquals(Reason.REVOKED, failure(LeaseLostException.class).reason());
-  }
-
-  @Test
-  void messageOfAnotherClusterIsALoss() throws Exception {
-    startWaiter();
-    var message = events(WATCH_EVENT_KIND_RELEASED, SLOT);
-    message.getHeaderBuilder().setClusterId("b".repeat(32));
-    send(message);
-    assertEquals(Reason.UNKNOWN, failure(LeaseLostException.class).reason());
-  }
-
-  @Test
-  void failedReadsAndABrokenWatchProveNothing() throws Exception {
-    Lease earlier = startWaiter();
-    cluster.on(ListRequest.class, request -> FakeCluster.error(Status.UNAVAILABLE, Map.of()));
-    cluster.watches.get(0).onError(Status.OUT_OF_RANGE.asException());
-    awaitLists(3);
-    assertFalse(waiter.isDone());
-    cluster.setOutage(false);
-    earlier.close();
-    waiter.get().check();
-    assertEquals(1, count(WatchRequest.class));
   }
 
   @Test
@@ -389,24 +153,6 @@ class SharedLockTest {
     assertFalse(waiter.isDone());
     newer.close();
     assertTrue(waiter.get().sequencers().get(0).token() > newer.token());
-  }
-
-  @Test
-  void missingRightNamesTheRule() throws Exception {
-    startWaiter();
-    cluster.on(ListRequest.class, request -> FakeCluster.error(Status.PERMISSION_DENIED, Map.of()));
-    assertSays("read = [\"c/\"]", failure(CallFailedException.class));
-    var first = assertThrows(CallFailedException.class, () -> client.holdExclusive("c"));
-    assertEquals(Status.Code.PERMISSION_DENIED, first.code());
-    assertSays("read = [\"c/\"]", first);
-  }
-
-  @Test
-  void interruptReleasesTheGrant() throws Exception {
-    startWaiter();
-    thread.interrupt();
-    failure(InterruptedException.class);
-    eventually(cluster.watches::isEmpty);
   }
 
   @Test

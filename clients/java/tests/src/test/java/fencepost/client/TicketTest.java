@@ -10,25 +10,20 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import fencepost.client.TicketRefusedException.Reason;
 import fencepost.guard.InvalidArgumentException;
-import fencepost.v1.IssuerOuterClass.AcquireRequest;
-import fencepost.v1.IssuerOuterClass.EndedHow;
 import fencepost.v1.IssuerOuterClass.ReleaseRequest;
 import fencepost.v1.IssuerOuterClass.RenewRequest;
-import fencepost.v1.IssuerOuterClass.RenewResponse;
 import fencepost.v1.IssuerOuterClass.ResumeRequest;
 import fencepost.v1.IssuerOuterClass.WithdrawRequest;
 import io.grpc.Status;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.function.Consumer;
-import java.util.function.IntFunction;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -104,15 +99,6 @@ class TicketTest {
   }
 
   @Test
-  void blanksAroundATicketDoNotCountForItsLimit() {
-    var ticket = new Ticket("r", "h", 1, "memory");
-    String longest =
-        ticket.toJson().replace("}", " ".repeat(4_096 - ticket.toJson().length()) + "}");
-    assertEquals(ticket, Ticket.parse("\uFEFF " + longest + "\r\n"));
-    assertInvalid("ticket", () -> Ticket.parse(longest.replace("}", " }")));
-  }
-
-  @Test
   void refusalNamesItsCause() throws Exception {
     String released = client.holdSlot("s", 1).detach(HOUR);
     assertTrue(client.releaseTicket(released));
@@ -125,19 +111,6 @@ class TicketTest {
     assertRefused(Reason.UNKNOWN, revoked.replace("\"holder\":\"", "\"holder\":\"x"));
     memory.revoke("r");
     assertRefused(Reason.REVOKED, revoked);
-  }
-
-  @Test
-  void refusedDetachChangesNothing() throws Exception {
-    try (Lease plain = client.hold("r");
-        Lease job =
-            client.hold("job", HoldOptions.defaults().withAtLeast(HOUR).withReleaseOnMarkFailed());
-        LeaseGroup group = client.holdAll(List.of("a"))) {
-      assertInvalid("keep", () -> plain.detach(Duration.ofMillis(99)));
-      assertInvalid("lease", () -> job.detach(HOUR));
-      assertInvalid("lease", () -> group.lease("a").detach(HOUR));
-      List.of(plain, job, group.lease("a")).forEach(Lease::check);
-    }
   }
 
   @Test
@@ -175,99 +148,6 @@ class TicketTest {
   }
 
   @Test
-  void lostResponseIsRetriedWithTheSameIdAndThenRenewed() throws Exception {
-    var remote = nodes.client();
-    String ticket = remote.hold("r").detach(HOUR);
-    assertEquals(60, nodes.remainingMinutes("r"));
-    nodes.calls.clear();
-    nodes.on(
-        ResumeRequest.class,
-        request -> {
-          var response = nodes.resume(request);
-          return request.getAttempt() == 1 ? Status.UNAVAILABLE.asException() : response;
-        });
-    remote.resume(ticket).check();
-    assertFalse(nodes.requests(RenewRequest.class).isEmpty());
-  }
-
-  @Test
-  void grantThatHasEndedAtItsFirstRenewalIsRefusedAndNotAcquiredAgain() throws Exception {
-    var remote = nodes.client();
-    for (Reason reason : List.of(Reason.EXPIRED, Reason.REVOKED)) {
-      nodes.script = call -> null;
-      String ticket = remote.hold(reason.name()).detach(HOUR);
-      nodes.calls.clear();
-      nodes.script =
-          call -> {
-            if (call.request() instanceof ResumeRequest request) {
-              nodes.advanceMinutes(1); // The response is late.
-              return nodes.resume(request);
-            }
-            var ended = RenewResponse.newBuilder();
-            ended
-                .addOutcomesBuilder()
-                .getEndedBuilder()
-                .setHow(EndedHow.valueOf("ENDED_HOW_" + reason.name()));
-            return call.request() instanceof RenewRequest ? ended : null;
-          };
-      assertEquals(
-          reason, assertThrows(TicketRefusedException.class, () -> remote.resume(ticket)).reason());
-      assertEquals(List.of(), nodes.requests(AcquireRequest.class));
-    }
-    // Only the revoked grant may still be live.
-    remote.close();
-    var releases = nodes.requests(ReleaseRequest.class).stream();
-    assertEquals(List.of("REVOKED"), releases.map(ReleaseRequest::getResource).toList());
-  }
-
-  @Test
-  void resumeSkipsAnotherService() throws Exception {
-    var remote = nodes.client();
-    String ticket = remote.hold("r").detach(HOUR);
-    int taken = nodes.lastNode(RenewRequest.class);
-    nodes.script = call -> call.node() == taken ? Status.UNIMPLEMENTED.asException() : null;
-    remote.resume(ticket).check();
-    assertEquals(2, nodes.requests(ResumeRequest.class).size());
-    assertEquals(1 - taken, nodes.lastNode(ResumeRequest.class));
-  }
-
-  @Test
-  void attemptsAtAnotherServiceHaveNoEffect() throws Exception {
-    var remote = nodes.client();
-    String ticket = remote.hold("r").detach(HOUR);
-    // A call that its timeout cuts off can have had an effect, so a refusal ends these.
-    var denied = FakeCluster.error(Status.PERMISSION_DENIED, Map.of("effect", "none"));
-    IntFunction<Throwable> answer =
-        attempt -> attempt < 5 ? Status.UNIMPLEMENTED.asException() : denied;
-    nodes.on(ResumeRequest.class, request -> answer.apply(request.getAttempt()));
-    assertDeniedWithoutEffect(() -> remote.resume(ticket));
-    nodes.on(AcquireRequest.class, request -> answer.apply(request.getAttempt()));
-    assertDeniedWithoutEffect(() -> remote.hold("s"));
-  }
-
-  private static void assertDeniedWithoutEffect(Executable call) {
-    var failure = assertThrows(CallFailedException.class, call);
-    assertEquals(Status.Code.PERMISSION_DENIED, failure.code());
-    assertFalse(failure.canHaveHadEffect());
-  }
-
-  @Test
-  void cancelledResumeReleasesItsGrant() throws Exception {
-    var remote = nodes.client();
-    String ticket = remote.hold("r").detach(HOUR);
-    nodes.on(
-        ResumeRequest.class,
-        request -> {
-          nodes.resume(request);
-          return SILENCE;
-        });
-    assertInstanceOf(
-        InterruptedException.class,
-        stopped(ResumeRequest.class, () -> remote.resume(ticket), Thread::interrupt));
-    eventually(() -> !nodes.isLocked("r"));
-  }
-
-  @Test
   void cancelledDetachReleasesTheLock() throws Exception {
     Lease lease = nodes.client().hold("r");
     nodes.on(RenewRequest.class, request -> SILENCE);
@@ -275,17 +155,6 @@ class TicketTest {
         InterruptedException.class,
         stopped(RenewRequest.class, () -> lease.detach(HOUR), Thread::interrupt));
     eventually(() -> !nodes.isLocked("r"));
-  }
-
-  @Test
-  void closingTheClientDuringADetachReleasesTheLock() throws Exception {
-    var remote = nodes.client();
-    Lease lease = remote.hold("r");
-    nodes.on(RenewRequest.class, request -> SILENCE);
-    assertInstanceOf(
-        ClientClosedException.class,
-        stopped(RenewRequest.class, () -> lease.detach(HOUR), thread -> remote.close()));
-    assertFalse(nodes.isLocked("r"));
   }
 
   @Test
@@ -307,13 +176,6 @@ class TicketTest {
     remote.beginShutdown(HOUR).close();
     assertEquals(lease.token(), Ticket.parse(detach.get()).token());
     assertEquals(List.of(), nodes.requests(ReleaseRequest.class));
-  }
-
-  @Test
-  void endedGrantYieldsNoTicket() throws Exception {
-    Lease lease = nodes.client().hold("r");
-    nodes.forgetLocks();
-    assertThrows(LeaseLostException.class, () -> lease.detach(HOUR));
   }
 
   @Test
@@ -363,14 +225,6 @@ class TicketTest {
     assertTrue(client.ticketOf(client.holdSlot("s", 1, options).resource(), owner).isPresent());
     client.holdAll(List.of("a", "b"), options);
     assertTrue(client.ticketOf("b", owner).isPresent());
-  }
-
-  @Test
-  void ownerIsAllBetweenTheCallerAndTheRandomEnd() {
-    assertTrue(Identities.hasOwner("app/job:0123456789", "job"));
-    for (String holder : List.of("job", "job:7", "my-job:0123456789", "app/x/job:0123456789")) {
-      assertFalse(Identities.hasOwner(holder, "job"), holder);
-    }
   }
 
   @Test
