@@ -95,7 +95,8 @@ impl Driver {
                 println!("{language}: {line}");
             }
         };
-        let result = tokio::time::timeout(PATIENCE, ready).await;
+        // Several JVMs may start at once on a busy machine.
+        let result = tokio::time::timeout(3 * PATIENCE, ready).await;
         result.expect("the driver prints `ready`");
         Self {
             language,
