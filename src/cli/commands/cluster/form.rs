@@ -198,8 +198,8 @@ fn check_may_form(args: &Args, no_cluster: &Error) -> exit::CommandResult {
     let (why, remedy) = if args.knows_cluster {
         (
             "FENCEPOST_CLUSTER_ID, --cluster-id or --dir names an earlier cluster",
-            "If its disks are lost, see \"Lost disks\" in docs/repairing-a-cluster.md. If the variable \
-             belongs to another cluster, unset it.",
+            "If its disks are lost, follow \"Lost disks\" in docs/repairing-a-cluster.md, which runs this command without them. \
+             If the variable belongs to another cluster, unset it.",
         )
     } else if args.not_after.is_some_and(|end| SystemTime::now() > end) {
         (
