@@ -193,12 +193,7 @@ impl Nemesis {
             )],
             Fault::LateNodes => return self.make_late(host).await,
             Fault::HoldNode => return self.hold_host(host, self.links(host).collect()).await,
-            Fault::HoldHolder => {
-                let holder = *self.rng.pick(&self.control.holder_hosts());
-                let nodes = self.control.node_hosts().into_iter();
-                let links = nodes.flat_map(|node| [(holder, node), (node, holder)]);
-                return self.hold_host(holder, links.collect()).await;
-            }
+            Fault::HoldHolder => return self.hold_holder().await,
             Fault::HoldLinks => {
                 let mut links = self.all_links();
                 links.retain(|_| self.rng.percent(40));
@@ -336,6 +331,13 @@ impl Nemesis {
     fn random_time(&mut self) -> Duration {
         let (from, to) = *self.rng.pick(&[(5, 150), (150, 1_000), (1_000, 3_000)]);
         self.rng.millis(from, to) * self.control.scenario.fault_stretch
+    }
+
+    async fn hold_holder(&mut self) {
+        let holder = *self.rng.pick(&self.control.holder_hosts());
+        let nodes = self.control.node_hosts().into_iter();
+        let links = nodes.flat_map(|node| [(holder, node), (node, holder)]);
+        self.hold_host(holder, links.collect()).await;
     }
 
     /// Mostly, one direction is held and released before the other. Independent times would seldom agree on that.
