@@ -180,13 +180,15 @@ async fn a_repeat_waits_for_nodes_that_are_down_and_does_not_blame_their_disks()
 
 /// The installer of 0.2.0 would form a cluster from a bundle without the mark.
 #[tokio::test]
-async fn a_bundle_without_the_mark_is_written_again() {
+async fn a_bundle_without_the_mark_is_written_again_once_there_is_a_cluster() {
     let directory = scratch::in_memory();
     let remove_mark = "mkdir files; files=$(tar -tf a.test.tar); tar -C files -xf a.test.tar; tar -C files -cf a.test.tar $files";
+    let record = format!("echo {} > cluster-id", "1".repeat(32));
     let steps = [
         ("fencepost cluster init --issuer prod --dir . a.test", 0, ""),
-        ("fencepost cluster bundle", 0, "unchanged"),
         (remove_mark, 0, ""),
+        ("fencepost cluster bundle", 0, "unchanged"),
+        (&record, 0, ""),
         (
             "fencepost cluster bundle; tar -tvf a.test.tar",
             0,

@@ -267,7 +267,7 @@ fn update(directory: &Directory, renew: bool, days: i64) -> exit::CommandResult 
     directory.write_environments(pin)?;
     let mut report = String::new();
     for (file, bundle) in bundles {
-        let state = write_if_changed(&file, bundle)?;
+        let state = write_if_changed(&file, bundle, directory.has_seen_cluster())?;
         report += &format!("{state:<9}  {}\n", file.display());
     }
     let (certificates, of_certificates) = expiry::report(path, now)?;
@@ -289,9 +289,14 @@ fn check_same_issuer(file: &Path, new: &Bundle) -> exit::CommandResult {
     }
 }
 
-fn write_if_changed(file: &Path, mut bundle: Bundle) -> Result<&'static str, Failure> {
+/// Once the directory `has_cluster`, this also replaces a bundle from which the installer of 0.2.0 would form another.
+fn write_if_changed(
+    file: &Path,
+    mut bundle: Bundle,
+    has_cluster: bool,
+) -> Result<&'static str, Failure> {
     if let Ok(old) = Bundle::read(file) {
-        if old.files == bundle.files && Bundle::never_forms(file) {
+        if old.files == bundle.files && (!has_cluster || Bundle::never_forms(file)) {
             return Ok("unchanged");
         }
         // `install` refuses an older bundle, so the order must not depend on the clock.
