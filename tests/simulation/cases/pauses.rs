@@ -152,13 +152,13 @@ fn a_leader_that_was_paused_alone_passes_its_calls_to_its_successor() {
         let [leader, followers @ ..] = script.start().await;
         script.fill_log(leader, 1).await;
         let paused = script.pause(&[leader]);
+        // Its calls arrive before any message of its successor.
+        let late = script.isolate(leader, followers);
         let successor = timeout(ms(1_000), script.successor_of(leader)).await;
         let resume = async {
             sleep(ms(100)).await;
-            // Its calls arrive before any message of its successor.
-            let late = script.isolate(leader, followers);
             drop(paused);
-            sleep(ms(40)).await;
+            sleep(ms(60)).await;
             drop(late);
         };
         let (granted, ()) = join(script.acquire_once(leader, ms(2_000)), resume).await;
