@@ -1,4 +1,4 @@
-//! Raft's timers skip the pauses of their own node. Leases, reads and readiness do not.
+//! Raft's timers skip the time in which their node is paused. Leases, reads and readiness do not.
 
 use std::time::{Duration, Instant};
 
