@@ -6,8 +6,7 @@ The faults:
   cut-once      does so for the first response
   wrong         answers with each of WRONG_RESPONSES before it forwards a call
   lose-release  answers each release with status 502, after it has forwarded it
-  old           refuses the field `cluster_id` as a node before 0.1.9 does
-  old-CALL      does so only in this call, as if it reached such a node during an upgrade
+  foreign-CALL  replaces `cluster_id` in this call, as if it reached a node of another cluster
 """
 
 import json
@@ -18,7 +17,6 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 PORT, NODE_PORT, FAULT = sys.argv[1:]
 BAD_GATEWAY = (502, b"<html>Bad Gateway</html>")
-UNKNOWN_FIELD = {"reason": "INVALID_FIELD", "message": "is not a field of this call", "effect": "none", "field": "cluster_id"}
 WRONG_RESPONSES = [
     (200, b""),
     (200, b"<html>It works</html>"),
@@ -43,8 +41,8 @@ class Handler(BaseHTTPRequestHandler):
         calls_by_path[self.path] += 1
         if FAULT == "wrong" and attempt < len(WRONG_RESPONSES):
             status, body = WRONG_RESPONSES[attempt]
-        elif FAULT in ("old", self.path.replace("/v1/", "old-")) and "cluster_id" in fields:
-            status, body = 400, json.dumps(UNKNOWN_FIELD).encode()
+        elif FAULT == self.path.replace("/v1/", "foreign-"):
+            status, body = self.forward(json.dumps(fields | {"cluster_id": "1" * 32}).encode())
         else:
             status, body = self.forward(request)
         if FAULT == "lose-release" and self.path == "/v1/release":

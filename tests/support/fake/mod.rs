@@ -604,7 +604,7 @@ impl Cluster for NodeService {
         request: Request<fencepost_proto::v1::BeginRevocationRequest>,
     ) -> Result<Response<fencepost_proto::v1::BeginRevocationResponse>, Status> {
         self.record_call("begin_revocation", &request).await?;
-        Err(Status::unimplemented("as a node of 0.1.10"))
+        Err(Status::unimplemented("a fake node only revokes at once"))
     }
 
     async fn finalize(
@@ -612,7 +612,7 @@ impl Cluster for NodeService {
         request: Request<fencepost_proto::v1::FinalizeRequest>,
     ) -> Result<Response<fencepost_proto::v1::FinalizeResponse>, Status> {
         self.record_call("finalize", &request).await?;
-        Err(Status::unimplemented("as a node of 0.1.10"))
+        Err(Status::unimplemented("a fake node cannot finalize"))
     }
 
     async fn raise_floor(
