@@ -6,6 +6,7 @@ use crate::script;
 
 const SPECIFICATION: &str = "clients/SPECIFICATION.md";
 const OTHER_TESTS: &str = "tests/cases/other-tests.toml";
+const CONFORMANCE: &str = "tests/system/cluster/languages";
 
 /// The files that refer to rules.
 const REFERRERS: [&str; 3] = [
@@ -46,11 +47,16 @@ fn each_rule_has_a_test_or_a_reason() {
     let others: toml::Table = read(OTHER_TESTS).parse().unwrap();
     let (tests, reasons) = (&others["conformance"], &others["reasons"]);
     let (tests, reasons) = (tests.as_table().unwrap(), reasons.as_table().unwrap());
-    let suite = read("tests/system/cluster/languages/mod.rs");
-    let declared: BTreeSet<_> = suite.split([' ', ',', '\n']).collect();
     for (rule, test) in tests {
-        let exists = declared.contains(test.as_str().unwrap());
+        let test = test.as_str().unwrap();
+        let (file, name) = test.rsplit_once("::").expect("a test is FILE::NAME");
+        let source = read(&format!("{CONFORMANCE}/{}.rs", file.replace("::", "/")));
+        let exists = source.contains(&format!("fn {name}("));
         assert!(exists, "§{rule}: the conformance suite has no test {test}");
+    }
+    for (rule, reason) in reasons {
+        let reason = reason.as_str().unwrap().trim();
+        assert!(!reason.is_empty(), "§{rule}: the reason is empty");
     }
     let scripted = script::read_all().into_iter().flat_map(|case| case.rules);
     let others = tests.keys().chain(reasons.keys()).cloned();
