@@ -2,8 +2,9 @@
 
 use std::{
     env, fmt,
-    io::{BufRead as _, BufReader, Read, Write as _},
-    process::{Command, Stdio},
+    fs::File,
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    process::{ChildStdout, Command, Stdio},
     thread,
     time::Instant,
 };
@@ -14,7 +15,8 @@ use fencepost_testing::{
     running::PATIENCE,
 };
 use serde_json::Value;
-use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use tempfile::NamedTempFile;
+use tokio::sync::mpsc::{self, UnboundedReceiver};
 
 /// The variable that turns the test binary into the Rust driver.
 pub(crate) const BE_DRIVER: &str = "FENCEPOST_TEST_BE_DRIVER";
@@ -62,65 +64,73 @@ impl fmt::Display for Language {
     }
 }
 
-pub(crate) enum Output {
-    Event(Value),
-    /// A line of standard error.
-    Log(String),
-}
-
 pub(crate) struct Driver {
     pub(crate) language: Language,
     /// Ends when the process has exited.
-    pub(crate) output: UnboundedReceiver<(Instant, Output)>,
+    pub(crate) events: UnboundedReceiver<(Instant, Value)>,
     /// The number of cases so far.
     pub(crate) cases: usize,
     process: Process,
+    /// Standard error is a file, so that a line can be read as soon as any event or call that follows it.
+    log: File,
+    /// The bytes of the log after its last complete line.
+    partial_line: Vec<u8>,
 }
 
 impl Driver {
     /// Returns when the driver is ready.
     pub(crate) async fn start(language: Language) -> Self {
+        let file = NamedTempFile::new().expect("a temporary file");
+        let log = file.reopen().expect("the file exists");
         let mut command = language.command();
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process = Process::spawn(command.stderr(Stdio::piped()));
-        let (sender, mut output) = mpsc::unbounded_channel();
-        // The test harness around the Rust driver prints lines that are no JSON.
-        let event = |line: String| line.parse().ok().map(Output::Event);
-        let child = &mut process.child;
-        forward(child.stdout.take().expect("piped"), event, sender.clone());
-        let log = |line| Some(Output::Log(line));
-        forward(child.stderr.take().expect("piped"), log, sender);
-        let ready = async {
-            while let Some((_, Output::Log(line))) = output.recv().await {
-                println!("{language}: {line}");
-            }
-        };
-        // Several JVMs may start at once on a busy machine.
-        let result = tokio::time::timeout(3 * PATIENCE, ready).await;
-        result.expect("the driver prints `ready`");
-        Self {
+        let mut process = Process::spawn(command.stderr(file.into_file()));
+        let events = forward_events(process.child.stdout.take().expect("piped"));
+        let mut driver = Self {
             language,
-            output,
+            events,
             cases: 0,
             process,
+            log,
+            partial_line: Vec::new(),
+        };
+        // Several JVMs may start at once on a busy machine.
+        let ready = tokio::time::timeout(3 * PATIENCE, driver.events.recv()).await;
+        for line in driver.new_log_lines() {
+            println!("{language}: {line}");
         }
+        ready.ok().flatten().expect("the driver prints `ready`");
+        driver
     }
 
-    /// Ignores a broken pipe: the end of [`Self::output`] reports the exit, after the driver's last words.
+    pub(crate) fn process_id(&self) -> u32 {
+        self.process.child.id()
+    }
+
+    /// Returns the lines that the driver has written to standard error since the last call.
+    pub(crate) fn new_log_lines(&mut self) -> Vec<String> {
+        let bytes = &mut self.partial_line;
+        self.log.read_to_end(bytes).expect("the log is readable");
+        let last = bytes.iter().rposition(|byte| *byte == b'\n');
+        let lines: Vec<_> = bytes.drain(..last.map_or(0, |it| it + 1)).collect();
+        let lines = String::from_utf8_lossy(&lines);
+        lines.lines().map(str::to_owned).collect()
+    }
+
+    /// Ignores a broken pipe: the end of [`Self::events`] reports the exit, after the driver's last words.
     pub(crate) fn send(&self, command: &Value) {
         let mut stdin = self.process.child.stdin.as_ref().expect("piped");
         let _ = stdin.write_all(format!("{command}\n").as_bytes());
     }
 }
 
-fn forward(
-    stream: impl Read + Send + 'static,
-    parse: fn(String) -> Option<Output>,
-    sender: UnboundedSender<(Instant, Output)>,
-) {
+fn forward_events(stdout: ChildStdout) -> UnboundedReceiver<(Instant, Value)> {
+    let (sender, receiver) = mpsc::unbounded_channel();
     thread::spawn(move || {
-        let lines = BufReader::new(stream).lines().map_while(Result::ok);
-        let mut outputs = lines.filter_map(parse);
-        outputs.try_for_each(|output| sender.send((Instant::now(), output)).ok())
+        let lines = BufReader::new(stdout).lines().map_while(Result::ok);
+        // The test harness around the Rust driver prints lines that are no JSON.
+        let mut events = lines.filter_map(|line| line.parse().ok());
+        events.try_for_each(|event| sender.send((Instant::now(), event)).ok())
     });
+    receiver
 }

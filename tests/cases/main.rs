@@ -6,6 +6,7 @@
 )]
 
 mod driver;
+mod load;
 mod nodes;
 mod protobuf;
 mod rules;
@@ -15,7 +16,12 @@ mod script;
 mod term;
 mod trial;
 
-use std::{cell::RefCell, env, time::Duration};
+use std::{
+    cell::RefCell,
+    env,
+    io::{self, Write as _},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 
@@ -83,8 +89,9 @@ async fn run_case(
                 *idle = Some(driver);
                 return Ok(());
             }
-            Err(failure) if failure.follows_delay && trials < TRIALS_MAX => {
-                println!("repeated in {language}: {}", failure.summary);
+            Err(failure) if failure.was_machine_busy && trials < TRIALS_MAX => {
+                // Unlike `eprintln!`, this also appears if the test passes.
+                let _ = writeln!(io::stderr(), "repeated in {language}: {}", failure.summary);
                 trials += 1;
             }
             Err(failure) => return Err(failure),

@@ -3,12 +3,14 @@
 use std::{
     collections::BTreeMap,
     convert::Infallible,
+    net::SocketAddr,
     pin::Pin,
     time::{Duration, Instant},
 };
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use fencepost_proto::failure::{Effect, Failure, Reason};
+use fencepost_testing::ports;
 use futures_util::{
     FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, future::BoxFuture, stream,
 };
@@ -29,6 +31,7 @@ use tonic::{
 
 use crate::{
     protobuf,
+    script::Case,
     term::{Term, Variables},
 };
 
@@ -36,7 +39,8 @@ const NODES: usize = 5;
 
 pub(crate) struct Call {
     pub(crate) method: String,
-    /// The request, with the further fields `node` and `timeout_ms`. A Renew also has those of its only item.
+    /// The request, with the further fields `node`, `address` and `timeout_ms`. A Renew also has those of its only
+    /// item.
     pub(crate) fields: Value,
     pub(crate) at: Instant,
     node: usize,
@@ -65,11 +69,16 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    pub(crate) async fn start() -> Self {
+    pub(crate) async fn start(case: &Case) -> Self {
         let (sender, calls) = mpsc::unbounded_channel();
         let (mut addresses, mut servers, mut tasks) = (Vec::new(), Vec::new(), JoinSet::new());
         for node in 1..=NODES {
-            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+            // A client still calls a stopped node, so no other case may get its port. There are too few reserved ports
+            // for all nodes.
+            let port = if case.stops(node) { ports::free() } else { 0 };
+            let listener = TcpListener::bind(("127.0.0.1", port))
+                .await
+                .expect("a free port");
             addresses.push(listener.local_addr().expect("it is bound").to_string());
             servers.push(tasks.spawn(serve(listener, node, sender.clone())));
         }
@@ -234,6 +243,7 @@ fn failure(fields: &Value) -> Result<Option<Status>, String> {
 }
 
 async fn serve(listener: TcpListener, node: usize, calls: UnboundedSender<Call>) {
+    let address = listener.local_addr().expect("it is bound");
     let mut connections = JoinSet::new();
     while let Ok((socket, _)) = listener.accept().await {
         let _ = socket.set_nodelay(true);
@@ -242,6 +252,7 @@ async fn serve(listener: TcpListener, node: usize, calls: UnboundedSender<Call>)
             let method = request.uri().path().rsplit('/').next().unwrap_or_default();
             let handler = Handler {
                 node,
+                address,
                 method: method.to_owned(),
                 calls: calls.clone(),
             };
@@ -256,6 +267,7 @@ async fn serve(listener: TcpListener, node: usize, calls: UnboundedSender<Call>)
 #[derive(Clone)]
 struct Handler {
     node: usize,
+    address: SocketAddr,
     method: String,
     calls: UnboundedSender<Call>,
 }
@@ -270,7 +282,7 @@ impl Handler {
         }
         merge(
             &mut fields,
-            &json!({"node": self.node, "timeout_ms": timeout_ms}),
+            &json!({"node": self.node, "address": self.address, "timeout_ms": timeout_ms}),
         );
         let (responses, receiver) = mpsc::unbounded_channel();
         let _ = self.calls.send(Call {

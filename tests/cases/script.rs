@@ -64,6 +64,11 @@ impl Case {
         !self.excluded.iter().any(|name| name == language)
     }
 
+    pub(crate) fn stops(&self, node: usize) -> bool {
+        let mut steps = self.lines.iter().map(|line| &line.step);
+        steps.any(|step| matches!(step, Step::Stop(it) if *it == node))
+    }
+
     fn add(&mut self, number: usize, text: &str) -> Result<(), String> {
         let text = expand(text)?;
         match first_word(&text) {

@@ -1,8 +1,8 @@
 //! Runs the steps of one case, with new nodes and a new client.
 
 use std::{
-    collections::BTreeMap,
-    fmt,
+    collections::{BTreeMap, BTreeSet},
+    fmt, process,
     time::{Duration, Instant},
 };
 
@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::{
-    driver::{Driver, Output},
+    driver::Driver,
+    load::CpuWaits,
     nodes::{Call, Nodes},
     script::{Answer, Case, Message, Step},
     term::{Term, Variables},
@@ -23,6 +24,9 @@ const EARLY_MAX: Duration = Duration::from_secs(3);
 /// After a delay of about this length, a correct client may stop waiting for the first `Status` of a node.
 const DELAY: Duration = Duration::from_millis(150);
 
+/// A machine is busy if it keeps the runner or the driver from running for this long.
+const STALL: Duration = Duration::from_millis(50);
+
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// The default of the scripts, which is long enough that no lease is renewed.
@@ -31,8 +35,8 @@ const TTL_MS: u64 = 600_000;
 pub(crate) struct Failure {
     /// The file, the line, and what came instead.
     pub(crate) summary: String,
-    /// Whether a busy machine can be the cause, because nothing happened for a [`DELAY`] before the failure.
-    pub(crate) follows_delay: bool,
+    /// Whether a busy machine can be the cause, because the trial had both a [`STALL`] and a [`DELAY`].
+    pub(crate) was_machine_busy: bool,
     transcript: Vec<String>,
 }
 
@@ -68,10 +72,15 @@ pub(crate) struct Trial<'a> {
     history: Vec<(String, Value)>,
     /// The holds and followers that have not ended, by id, and whether their work has begun.
     running: BTreeMap<String, bool>,
+    /// The holds that the script has begun to end.
+    ending: BTreeSet<String>,
     client: ClientState,
     /// The start of `after_ms`.
     mark: Instant,
     transcript: Vec<(Instant, String)>,
+    cpu_waits: CpuWaits,
+    /// Whether a timer of the runner was late by a [`STALL`]. This also shows a pause of the whole machine.
+    was_timer_late: bool,
 }
 
 impl<'a> Trial<'a> {
@@ -81,8 +90,10 @@ impl<'a> Trial<'a> {
         patience: Duration,
     ) -> Result<(), Failure> {
         driver.cases += 1;
-        let (nodes, language) = (Nodes::start().await, driver.language.name);
+        let (nodes, language) = (Nodes::start(case).await, driver.language.name);
         let mut trial = Self {
+            cpu_waits: CpuWaits::read(&[process::id(), driver.process_id()]),
+            was_timer_late: false,
             driver,
             variables: nodes.variables(),
             nodes,
@@ -93,6 +104,7 @@ impl<'a> Trial<'a> {
             standing: Vec::new(),
             history: Vec::new(),
             running: BTreeMap::new(),
+            ending: BTreeSet::new(),
             client: ClientState::Missing,
             mark: Instant::now(),
             transcript: Vec::new(),
@@ -168,10 +180,16 @@ impl<'a> Trial<'a> {
         let endpoints: Vec<_> = endpoints.iter().filter_map(Value::as_str).collect();
         fields["endpoints"] = endpoints.join(",").into();
         fields["id"] = "listener".into();
+        let is_first = self.client == ClientState::Missing;
         self.client = ClientState::Open;
         self.command("connect", fields);
         let take = |it: &mut Self| it.events.pop_if(|it| it.1["event"] == "connected");
-        self.wait(take).await.map(drop)
+        self.wait(take).await?;
+        if is_first {
+            // The client of the previous case may have logged until now.
+            self.history.retain(|(name, _)| name != "log");
+        }
+        Ok(())
     }
 
     /// Closes the client. If all holds have ended, it must make no further call, and the listener hears nothing more.
@@ -186,6 +204,7 @@ impl<'a> Trial<'a> {
             self.standing = vec![(Message { name, fields }, Answer::Fields(any()))];
         }
         if self.client == ClientState::Open {
+            self.client = ClientState::Closing;
             self.command("close", json!({"id": "end"}));
         }
         let is_closed = |it: &mut Self| (it.client == ClientState::Closed).then_some(());
@@ -205,12 +224,15 @@ impl<'a> Trial<'a> {
         let id = fields["id"].as_str().unwrap_or("it").to_owned();
         if op.starts_with("hold") || matches!(op, "elect" | "resume" | "follow") {
             self.running.insert(id.clone(), false);
+            self.ending.remove(&id);
             if op != "follow" && fields["ttl_ms"].is_null() {
                 fields["ttl_ms"] = TTL_MS.into();
             }
         }
         if op == "close" {
             self.client = ClientState::Closing;
+        } else if matches!(op, "release" | "cancel" | "detach") {
+            self.ending.insert(id.clone());
         }
         fields["id"] = id.into();
         self.command(op, fields);
@@ -233,10 +255,8 @@ impl<'a> Trial<'a> {
         let usual_id = if is_named("heard") { "listener" } else { "it" };
         let id = expected.fields.scalar("id").unwrap_or(json!(usual_id));
         let wants_notification = is_named("lost") || is_named("running_out");
-        let is_next = |event: &Value| {
-            let is_notification = event["event"] == "lost" || event["event"] == "running_out";
-            event["id"] == id && is_notification == wants_notification
-        };
+        let is_next =
+            |event: &Value| event["id"] == id && is_notification(event) == wants_notification;
         let take = |it: &mut Self| it.events.extract_if(.., |it| is_next(&it.1)).next();
         let (at, mut event) = self.wait(take).await?;
         event["after_ms"] = json!(at.saturating_duration_since(self.mark).as_millis());
@@ -286,15 +306,23 @@ impl<'a> Trial<'a> {
         let least = (0..1_000).find(|count: &usize| expected.accepts(*count));
         let least = least.ok_or("this is no count")?;
         let (mut seen, mut count) = (0, 0);
-        let enough = |trial: &mut Self| {
+        let mut update = |trial: &Self| {
             let is_counted = |(name, fields): &&(String, Value)| {
                 matches(pattern, &json!(name), fields, &trial.variables).is_some()
             };
             count += trial.history[seen..].iter().filter(is_counted).count();
             seen = trial.history.len();
-            (count >= least).then_some(count)
+            count
         };
-        match self.wait(enough).await? {
+        self.wait(|it| (update(it) >= least).then_some(())).await?;
+        if !expected.accepts(u64::MAX) {
+            // Further calls may be on their way. This answers none, because the next step may expect them.
+            let end = Instant::now() + POLL_PAUSE;
+            while Instant::now() < end || !self.nodes.calls.is_empty() {
+                self.receive().await?;
+            }
+        }
+        match update(self) {
             count if expected.accepts(count) => Ok(()),
             count => Err(format!("instead came {count}")),
         }
@@ -333,6 +361,7 @@ impl<'a> Trial<'a> {
     }
 
     async fn receive(&mut self) -> Result<(), String> {
+        let (start, mut result) = (Instant::now(), Ok(()));
         tokio::select! {
             biased;
             Some(call) = self.nodes.calls.recv() => {
@@ -340,26 +369,36 @@ impl<'a> Trial<'a> {
                 self.history.push((call.method.clone(), call.fields.clone()));
                 self.calls.push(call);
             }
-            output = self.driver.output.recv() => match output.ok_or("the driver has exited")? {
-                (at, Output::Log(text)) => {
-                    self.record(at, format!("log {text}"));
-                    self.history.push(("log".to_owned(), json!({"text": text})));
-                }
-                (at, Output::Event(mut event)) => {
-                    let (id, prefix) = (event["id"].take(), format!("{}/", self.driver.cases));
-                    if let Some(id) = id.as_str().and_then(|id| id.strip_prefix(&prefix)) {
-                        event["id"] = id.into();
-                        if event["event"] == "closed" {
-                            self.client = ClientState::Closed;
-                        }
-                        self.record(at, format!("< {}", describe(&event)));
-                        self.events.push((at, event));
-                    }
-                }
+            event = self.driver.events.recv() => match event {
+                Some((at, event)) => self.add_event(at, event),
+                None => result = Err("the driver has exited".to_owned()),
             },
             () = sleep(POLL_PAUSE) => {}
         }
-        Ok(())
+        self.was_timer_late |= start.elapsed() >= POLL_PAUSE + STALL;
+        for text in self.driver.new_log_lines() {
+            self.record(Instant::now(), format!("log {text}"));
+            self.history.push(("log".to_owned(), json!({"text": text})));
+        }
+        result
+    }
+
+    fn add_event(&mut self, at: Instant, mut event: Value) {
+        let (id, prefix) = (event["id"].take(), format!("{}/", self.driver.cases));
+        let Some(id) = id.as_str().and_then(|id| id.strip_prefix(&prefix)) else {
+            return;
+        };
+        event["id"] = id.into();
+        if event["event"] == "closed" {
+            self.client = ClientState::Closed;
+        }
+        self.record(at, format!("< {}", describe(&event)));
+        // Libraries differ in whether they notify work that is ending anyway.
+        if is_notification(&event) && (self.client != ClientState::Open || self.ending.contains(id))
+        {
+            event["optional"] = true.into();
+        }
+        self.events.push((at, event));
     }
 
     /// Gives the standing answers. `Status` has one by default.
@@ -390,13 +429,12 @@ impl<'a> Trial<'a> {
         self.nodes.answer(call, fields)
     }
 
-    /// The oldest call or event that no step has taken. Notifications need no step.
+    /// The oldest call or event that no step has taken. [`Self::finish`] checks the events of the listener.
     fn unexpected(&self) -> Option<(Instant, String)> {
         let calls = self.calls.iter().take(1);
         let calls = calls.map(|it| (it.at, format!("{} {}", it.method, describe(&it.fields))));
         let needs_step = |(_, event): &&(Instant, Value)| {
-            !["lost", "running_out", "heard", "closed"]
-                .contains(&event["event"].as_str().unwrap_or_default())
+            event["optional"] != true && event["event"] != "heard" && event["event"] != "closed"
         };
         let events = self.events.iter().filter(needs_step).take(1);
         calls
@@ -425,12 +463,20 @@ impl<'a> Trial<'a> {
         };
         // The start of a driver is no delay of a call.
         let mut pairs = times.array_windows().skip(1);
+        let follows_delay = pairs.any(|[earlier, later]| *later - *earlier >= DELAY);
+        // Without a measurement, the driver may have stalled while the runner has not.
+        let has_stalled =
+            self.was_timer_late || self.cpu_waits.growth().is_none_or(|it| it >= STALL);
         Failure {
             summary,
-            follows_delay: pairs.any(|[earlier, later]| *later - *earlier >= DELAY),
+            was_machine_busy: follows_delay && has_stalled,
             transcript: self.transcript.iter().map(line).collect(),
         }
     }
+}
+
+fn is_notification(event: &Value) -> bool {
+    event["event"] == "lost" || event["event"] == "running_out"
 }
 
 /// Returns the new variables if the message matches.
