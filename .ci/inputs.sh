@@ -46,7 +46,7 @@ inputs() {
     publish) files .ci/publish "${python_tools[@]}" tools/{publish,releasing/central} 'tools/rehearsal/*.py' tests/deploy/{common.sh,publish} ;;
     openapi) files .ci/steps/http.sh proto tests/integrations/json-api tests/deploy/common.sh ;;
     generated_code) files proto/fencepost src/{proto,server}/generated tools/{generator,second-workspace} ;;
-    benchmark_lints) files .ci/steps/benchmarks.sh clippy.toml benches src/{client,core,proto} clients/go tools/{generator,second-workspace} '*/rust_driver.rs' ;;
+    benchmark_lints) files .ci/steps/benchmarks.sh clippy.toml benches src/{client,core,issuer,proto} clients/go tools/{generator,second-workspace} '*/rust_driver*.rs' ;;
     released_programs)
         files .ci/{clients,databases,released-programs{,.rs},steps/{compatibility,rust}.sh} clients ':!*.md' proto \
             'tests/compatibility/breaks*' tests/{compatibility/last_release/programs.tar.gz,support,system/cluster/languages}

@@ -49,8 +49,10 @@ step_features() {
         echo "   fencepost-guards: ${set:-none}"
         cargo clippy --quiet --locked -p fencepost-guards --lib --features "$set" -- -D warnings
     done
-    echo "   fencepost: none"
-    cargo clippy --quiet --locked -p fencepost --lib --no-default-features -- -D warnings
+    for set in "" testing; do
+        echo "   fencepost: ${set:-none}"
+        cargo clippy --quiet --locked -p fencepost --lib --no-default-features --features "$set" -- -D warnings
+    done
     # Without what the tests add to its dependencies.
     echo "   fencepost-cli: none, then the default"
     cargo clippy --quiet --locked -p fencepost-cli --bins --no-default-features -- -D warnings

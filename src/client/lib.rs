@@ -24,6 +24,7 @@
 //! and [`Client::resume`] move a lock to another process. Programs without async code use [`BlockingClient`].
 //! [`Client::hold_shared`] and [`Client::hold_exclusive`] are the two sides of a shared lock.
 //! [`Hold::run`] holds a lock around a closure, as a scheduled job needs. [`Options::listener`] is for metrics.
+//! [`Client::close`] stops the work at a shutdown. The feature `testing` adds `testing::MemoryCluster`.
 //!
 //! The resource must reject stale tokens. `fencepost-guards` has guards for databases, files and services.
 //!
@@ -79,6 +80,8 @@ mod call;
 mod hold;
 mod leases;
 mod routing;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod transport;
 
 pub use fencepost_core::{grant, guard, id, limits, resource, sequencer, token};

@@ -13,6 +13,7 @@ mod effects;
 mod hold;
 mod lookups;
 mod members;
+mod memory;
 mod one_effect;
 mod pipeline;
 mod register;

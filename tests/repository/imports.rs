@@ -42,7 +42,7 @@ const API_GROUPS: [&str; 6] = [
 ];
 
 /// The layers of `src/client`, with the same rule.
-const CLIENT_LAYERS: [&str; 7] = [
+const CLIENT_LAYERS: [&str; 8] = [
     "base",
     "transport",
     "routing",
@@ -50,6 +50,7 @@ const CLIENT_LAYERS: [&str; 7] = [
     "call",
     "api",
     "hold",
+    "testing",
 ];
 
 /// Returns the module of a file, from the root of its crate.

@@ -14,6 +14,7 @@ const GUIDES: [(&str, &str, &[&str]); 4] = [
             "examples/blocking.rs",
             "examples/leader_election.rs",
             "tests/client/hold/tickets.rs",
+            "tests/client/memory.rs",
         ],
     ),
     (

@@ -98,6 +98,15 @@ impl Client {
         &self,
         request: &mut AcquireRequest,
     ) -> Result<AcquireOutcome, Error> {
+        let acquire = Box::pin(self.send_acquire(request));
+        self.unless_closed("acquire", acquire).await
+    }
+
+    /// As [`acquire_with`](Self::acquire_with), for a hold, which itself ends when the client is closed.
+    pub(crate) async fn send_acquire(
+        &self,
+        request: &mut AcquireRequest,
+    ) -> Result<AcquireOutcome, Error> {
         let mut attempts = self
             .attempts::<Acquire>()
             .with_wait(request.wait)

@@ -110,8 +110,8 @@ impl Client {
         // Clients start at different endpoints, to spread their load.
         let start = rng.below(addresses.len());
         let mut router = Router::new(addresses, start);
-        if !follows_members {
-            router.keep_to_endpoints();
+        if !follows_members || options.detect_proxies {
+            router.keep_to_known_nodes();
         }
         let connections = Connections::new(
             &options,

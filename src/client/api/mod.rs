@@ -9,6 +9,7 @@ pub(crate) mod admin;
 pub(crate) mod callers;
 mod cleanup;
 mod client;
+mod close;
 pub(crate) mod convert;
 mod feedback;
 pub(crate) mod history;

@@ -6,7 +6,8 @@ use std::str::FromStr;
 use fencepost_core::resource::{Holder, ResourceName};
 use fencepost_core::sequencer::Sequencer;
 use fencepost_proto::v1;
-use serde_json::{Map, Value};
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::holder::{owner_of, parse_owner};
 use super::{Client, convert};
@@ -83,23 +84,33 @@ impl FromStr for Ticket {
             let why = format!("it has {} bytes, and may have {BYTES_MAX}", text.len());
             return Err(TicketError(why));
         }
-        let fields = serde_json::from_str(text)
-            .map_err(|_| TicketError("it is not a JSON object".to_owned()))?;
-        let (resource, holder) = (field(&fields, "resource")?, field(&fields, "holder")?);
+        // serde would also read the fields from an array.
+        let fields = serde_json::from_str::<Fields>(text).ok();
+        let fields = fields.filter(|_| text.starts_with('{'));
+        let fields = fields.ok_or_else(|| TicketError("it is not a JSON object".to_owned()))?;
+        let resource = field(&fields.resource, "resource")?;
+        let holder = field(&fields.holder, "holder")?;
         let sequencer = Sequencer {
             resource,
-            token: field(&fields, "token")?,
-            issuer: field(&fields, "issuer")?,
+            token: field(&fields.token, "token")?,
+            issuer: field(&fields.issuer, "issuer")?,
         };
         Ok(Self { sequencer, holder })
     }
 }
 
-fn field<T: FromStr<Err: fmt::Display>>(
-    fields: &Map<String, Value>,
-    name: &str,
-) -> Result<T, TicketError> {
-    let text = fields.get(name).and_then(Value::as_str);
+/// Further fields are skipped without being parsed, so they may have numbers that no float can hold.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Fields {
+    resource: Value,
+    holder: Value,
+    token: Value,
+    issuer: Value,
+}
+
+fn field<T: FromStr<Err: fmt::Display>>(value: &Value, name: &str) -> Result<T, TicketError> {
+    let text = value.as_str();
     let text = text.ok_or_else(|| TicketError(format!("it has no string `{name}`")))?;
     text.parse()
         .map_err(|error| TicketError(format!("its `{name}` is damaged: {error}")))

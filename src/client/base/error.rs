@@ -6,16 +6,17 @@ use std::time::Duration;
 use fencepost_core::grant::ClusterId;
 use fencepost_core::resource::ResourceName;
 use fencepost_proto::failure::{Effect, Failure, Reason};
+use tonic::Code;
 
 use super::address::Address;
 use super::cursor::Cursor;
 use super::loss_reason::LossReason;
 
 /// A failed call. A regular outcome, such as a lock that another holder has, is not an error.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Error(Box<Inner>);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Inner {
     operation: &'static str,
     kind: ErrorKind,
@@ -77,6 +78,8 @@ pub enum ErrorKind {
         /// Why it was lost.
         reason: LossReason,
     },
+    /// The client is [closed](crate::Client::close).
+    Closed,
 }
 
 /// The endpoints of one client belong to different clusters.
@@ -262,6 +265,7 @@ impl Error {
             | ErrorKind::ClusterMismatch(_)
             | ErrorKind::Misconfigured
             | ErrorKind::Lost { .. }
+            | ErrorKind::Closed
             | ErrorKind::BadAnswer => false,
         }
     }
@@ -288,6 +292,30 @@ impl Error {
     #[must_use]
     pub fn is_unsupported(&self) -> bool {
         matches!(self.0.cause, Some(Cause::Unsupported { .. }))
+    }
+
+    /// The number of the gRPC status code that stands for the [last cause](Self::last_cause), as the clients in other
+    /// languages report it. `None` if no attempt has failed, or if a response was not valid.
+    #[must_use]
+    pub fn grpc_code(&self) -> Option<i32> {
+        let code = match self.last_cause()? {
+            Cause::NodeError { reason, .. } => {
+                Reason::all().find(|it| it.name() == *reason)?.code()
+            }
+            Cause::NoAnswer { .. } | Cause::TooLate => Code::DeadlineExceeded,
+            Cause::WrongPort { .. } | Cause::Unsupported { .. } => Code::Unimplemented,
+            Cause::Unreachable { .. }
+            | Cause::ConnectionBroken { .. }
+            | Cause::TlsFailed { .. }
+            | Cause::Forming { .. } => Code::Unavailable,
+            Cause::BadAnswer { .. } => return None,
+        };
+        Some(code.into())
+    }
+
+    /// Returns whether a node has failed the last attempt for this reason.
+    pub(crate) fn has_reason(&self, wanted: Reason) -> bool {
+        matches!(self.last_cause(), Some(Cause::NodeError { reason, .. }) if *reason == wanted.name())
     }
 
     /// How often the client sent the request.
@@ -331,6 +359,7 @@ impl fmt::Display for Error {
                 return write!(f, "{mismatch}; if the cluster was created again, see {steps}");
             }
             ErrorKind::ClusterMismatch(mismatch) => return mismatch.fmt(f),
+            ErrorKind::Closed => return f.write_str("the client is closed"),
             ErrorKind::NoSuchNode => f.write_str("the cluster has no such node")?,
             ErrorKind::Refused if inner.effect => f.write_str(
                 "an earlier attempt got no answer and may have taken effect; the last one was refused",

@@ -19,6 +19,10 @@ pub enum LossReason {
     Released,
     /// The runtime that renewed the lease has shut down.
     RuntimeStopped,
+    /// The hold has reached its [maximum](crate::Hold::at_most). The client releases the lock, even if the work still runs.
+    MaximumHold,
+    /// The client is [closed](crate::Client::close), so the work must stop.
+    Closed,
 }
 
 impl LossReason {
@@ -30,7 +34,7 @@ impl LossReason {
 
     /// Returns whether the same job can succeed if it runs again later.
     pub(crate) fn is_temporary(self) -> bool {
-        self != Self::RuntimeStopped
+        !matches!(self, Self::RuntimeStopped | Self::Closed)
     }
 }
 
@@ -42,6 +46,8 @@ impl fmt::Display for LossReason {
             Self::Unknown => f.write_str("the cluster does not know this grant"),
             Self::Released => f.write_str("it was released or detached"),
             Self::RuntimeStopped => f.write_str("the runtime that renewed it has shut down"),
+            Self::MaximumHold => f.write_str("the hold has reached its maximum"),
+            Self::Closed => f.write_str("the client is closed"),
         }
     }
 }

@@ -7,6 +7,7 @@
 pub(crate) mod address;
 pub(crate) mod backoff;
 pub(crate) mod clock;
+pub(crate) mod closing;
 pub(crate) mod cursor;
 pub(crate) mod error;
 pub(crate) mod events;

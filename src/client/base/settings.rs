@@ -23,6 +23,7 @@ pub struct Options {
     /// The error of this switch and the next describes an invalid variable.
     pub(crate) single_calls: Result<bool, SettingsError>,
     pub(crate) follow_members: Result<bool, SettingsError>,
+    pub(crate) detect_proxies: bool,
     #[cfg(feature = "tls")]
     pub(crate) ca: Option<PathBuf>,
     /// The certificate and its key.
@@ -86,6 +87,7 @@ impl Default for Options {
             listener: None,
             single_calls: Ok(false),
             follow_members: Ok(true),
+            detect_proxies: false,
             #[cfg(feature = "tls")]
             ca: None,
             #[cfg(feature = "tls")]
@@ -173,6 +175,17 @@ impl Options {
     #[must_use]
     pub fn follow_members(mut self, follow: bool) -> Self {
         self.follow_members = Ok(follow);
+        self
+    }
+
+    /// Whether the client stays behind a proxy or a published port by itself, as the clients in other languages do. The
+    /// default is false: it calls any leader that it can reach, which saves a hop.
+    ///
+    /// With true, it [follows the members](Self::follow_members) only after an endpoint has answered as the member that
+    /// advertises this endpoint. It calls a new address only after that has answered `Status` for the same cluster.
+    #[must_use]
+    pub fn detect_proxies(mut self, detect: bool) -> Self {
+        self.detect_proxies = detect;
         self
     }
 }

@@ -62,23 +62,41 @@ impl ClientState {
         if is_current {
             lists.applied_index = Some(status.applied_index);
             lists.members.clone_from(&status.members);
-            if let Some(leader) = &header.leader {
-                router.learn_leader(&leader.address, Some(leader.term), now);
-            }
         }
-        // Any list is better than none: it may be the only way to the cluster.
-        if is_current || lists.applied_index.is_none() {
+        let mut unchecked = Vec::new();
+        if self.options.detect_proxies {
+            unchecked = lists.begin_checks(&endpoints, now);
+            router.learn_members(lists.checked());
+        } else if is_current || lists.applied_index.is_none() {
+            // Any list is better than none: it may be the only way to the cluster.
             router.learn_members(status.members.iter().map(|member| &*member.client_address));
+        }
+        if let Some(leader) = header.leader.as_ref().filter(|_| is_current) {
+            router.learn_leader(&leader.address, Some(leader.term), now);
         }
         let after = (lists.outdated(&endpoints), lists.has_others(&endpoints));
         router.learn_outdated(after.0.clone());
         let learned = router.members().to_vec();
         drop(guard);
         self.connections.look_up(&learned);
+        self.check_new_members(unchecked);
         if after != before && !after.0.is_empty() {
             self.check_outdated(after.0);
         }
         is_current
+    }
+
+    /// Asks these addresses in the background, and uses each one that answers for this cluster.
+    fn check_new_members(self: &Arc<Self>, addresses: Vec<Address>) {
+        for address in addresses {
+            let (state, timeout) = (Arc::clone(self), self.options.attempt_timeout);
+            tokio::spawn(async move {
+                if let Some(status) = state.read_status_at(&address, timeout).await {
+                    state.view().member_lists.pass_check(&address);
+                    state.learn_members(&address, &status);
+                }
+            });
+        }
     }
 
     /// Asks the `suspects` in the background, because a proxy may now lead to another member. Warns if one stays outdated.
@@ -120,9 +138,10 @@ impl ClientState {
     pub(crate) fn refresh_members(self: &Arc<Self>, interval: Duration, now: BootInstant) {
         let mut view = self.view();
         let age = view.member_lists.read_at.map(|at| now.since(at));
-        let is_due = age.is_some_and(|age| {
-            age >= interval || (age >= MEMBERS_INTERVAL_MIN && view.router.has_unknown_leader())
-        });
+        let may_follow = view.member_lists.is_direct || !self.options.detect_proxies;
+        let seeks_leader = may_follow && view.router.has_unknown_leader();
+        let is_due =
+            age.is_some_and(|age| age >= interval || (age >= MEMBERS_INTERVAL_MIN && seeks_leader));
         if !is_due {
             return;
         }

@@ -15,7 +15,7 @@ use super::state::ClientState;
 use crate::base::address::Address;
 use crate::base::backoff;
 use crate::base::clock::BootInstant;
-use crate::base::error::{Cause, Error, NextStep};
+use crate::base::error::{Cause, Error, ErrorKind, NextStep};
 use crate::routing::progress::Timer;
 use crate::routing::router::Router;
 use crate::transport::method::Method;
@@ -44,6 +44,9 @@ impl ClientState {
     ) -> Result<Answer<M::Response>, Error> {
         let mut permit = None;
         loop {
+            if attempts.is_new_work() && self.closing.has_begun() {
+                return Err(self.error(attempts, ErrorKind::Closed));
+            }
             // The permit comes first, so that a large first batch awaits the first contact in the window.
             if let (None, Some(lane)) = (&permit, attempts.lane()) {
                 permit = Some(match self.try_permit(lane) {

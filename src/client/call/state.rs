@@ -10,6 +10,7 @@ use tokio::sync::{Semaphore, watch};
 use super::attempts::Attempts;
 use crate::base::address::Address;
 use crate::base::clock::{BootInstant, Clock};
+use crate::base::closing::Closing;
 use crate::base::error::{Cause, Error, ErrorKind};
 use crate::base::events::EventQueue;
 use crate::base::log::Log;
@@ -37,6 +38,7 @@ pub(crate) struct ClientState {
     pub(crate) rng: Rng,
     pub(crate) connections: Connections,
     pub(crate) resends: AtomicU64,
+    pub(crate) closing: Closing,
     /// All endpoints that answered belong to one cluster.
     pub(crate) verified: AtomicBool,
     /// One task verifies the endpoints while the others wait.
@@ -113,6 +115,7 @@ impl ClientState {
             connections,
             events,
             resends: AtomicU64::new(0),
+            closing: Closing::default(),
             verified: AtomicBool::new(false),
             verifying: tokio::sync::Mutex::new(()),
             grace: Arc::default(),

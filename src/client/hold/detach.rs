@@ -1,5 +1,7 @@
 //! Ends a hold without releasing its lock: turns it into a ticket, or lets it expire.
 
+use std::sync::Arc;
+
 use fencepost_core::grant::Ttl;
 use tokio::runtime::Handle;
 
@@ -62,6 +64,8 @@ impl HeldLock {
     pub async fn detach(&mut self, keep: Ttl) -> Result<String, DetachError> {
         self.check()?;
         self.check_detachable()?;
+        let renewer = Arc::clone(&self.client.renewer);
+        let _busy = renewer.busy();
         let runtime = self.stop_renewing();
         self.ownership = Ownership::Released;
         let on_drop = ReleaseOnDrop {

@@ -20,7 +20,8 @@ use crate::api::Client;
 use crate::base::clock::BootInstant;
 use crate::base::error::{Error, ErrorKind};
 use crate::base::outcome::ReleaseOutcome;
-use crate::leases::cleanup::{BRIEF_WAIT, Minimum};
+use crate::leases::cleanup::BRIEF_WAIT;
+use crate::leases::limits::HoldLimits;
 use crate::leases::lost::LockLost;
 
 /// The most resources of one hold. It blocks each of them while it acquires the later ones.
@@ -35,9 +36,8 @@ pub struct HoldAll {
     client: Client,
     resources: BTreeSet<ResourceName>,
     holder: HolderChoice,
-    ttl: Ttl,
     wait: Duration,
-    pub(super) minimum: Minimum,
+    pub(super) limits: HoldLimits,
 }
 
 /// The locks of [`Client::hold_all`]. If one is lost, the whole hold is lost. The others are still renewed until you
@@ -76,9 +76,8 @@ impl Client {
             client: self.clone(),
             resources: resources.iter().cloned().collect(),
             holder: HolderChoice::Unique(None),
-            ttl: Ttl::default(),
             wait: Duration::ZERO,
-            minimum: Minimum::default(),
+            limits: HoldLimits::default(),
         }
     }
 }
@@ -86,7 +85,7 @@ impl Client {
 impl HoldAll {
     /// The duration of each lease; see [`Hold::ttl`].
     pub fn ttl(mut self, ttl: Ttl) -> Self {
-        self.ttl = ttl;
+        self.limits.ttl = Some(ttl);
         self
     }
 
@@ -101,19 +100,25 @@ impl HoldAll {
 
     /// Keeps all resources for at least this time, if it gets all; see [`Hold::at_least`].
     pub fn at_least(mut self, minimum: Ttl) -> Self {
-        self.minimum.at_least = Some(minimum);
+        self.limits.at_least = Some(minimum);
+        self
+    }
+
+    /// Loses all resources after this time; see [`Hold::at_most`].
+    pub fn at_most(mut self, maximum: Duration) -> Self {
+        self.limits.at_most = Some(maximum);
         self
     }
 
     /// Keeps the minimum hold after a failure too; see [`Hold::keep_after_failure`].
     pub fn keep_after_failure(mut self) -> Self {
-        self.minimum.keep_after_failure = true;
+        self.limits.keep_after_failure = true;
         self
     }
 
     /// Allows an awaited hold to have a minimum; see [`Hold::release_on_mark_failed`].
     pub fn release_on_mark_failed(mut self) -> Self {
-        self.minimum.release_on_mark_failed = true;
+        self.limits.release_on_mark_failed = true;
         self
     }
 
@@ -146,13 +151,13 @@ impl HoldAll {
             let limit = format!("it needs 1 to {RESOURCES_MAX} different names");
             return Err(Error::invalid("hold_all", "resources", limit).into());
         }
-        self.minimum.validate("hold_all")?;
+        self.limits.validate("hold_all")?;
         let mut held = HeldLocks { locks: Vec::new() };
         match self.acquire_into(&mut held).await {
             Ok(()) => {
                 for lock in &mut held.locks {
                     lock.why_not_detachable = Some(NOT_DETACHABLE);
-                    lock.keep_at_least(self.minimum);
+                    lock.start_work(self.limits);
                 }
                 Ok(held)
             }
@@ -270,8 +275,8 @@ impl HoldAll {
 
     /// A hold of one resource, without a wait.
     fn hold(&self, client: &Client, resource: &ResourceName) -> Hold {
-        let mut hold = client.hold(resource).ttl(self.ttl);
-        hold.minimum = self.minimum;
+        let mut hold = client.hold(resource);
+        hold.limits = self.limits;
         hold
     }
 
@@ -286,7 +291,12 @@ impl IntoFuture for HoldAll {
 
     /// Dropping the future is safe: the client leaves the queue, and releases what it has acquired.
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.acquire())
+        let client = self.client.clone();
+        Box::pin(async move {
+            client
+                .unless_closed("acquire", Box::pin(self.acquire()))
+                .await
+        })
     }
 }
 
@@ -295,7 +305,7 @@ impl fmt::Debug for HoldAll {
         f.debug_struct("HoldAll")
             .field("resources", &self.resources)
             .field("holder", &self.holder)
-            .field("ttl", &self.ttl)
+            .field("ttl", &self.limits.lease())
             .field("wait", &self.wait)
             .finish_non_exhaustive()
     }
@@ -345,6 +355,24 @@ impl HeldLocks {
     pub fn remaining(&self) -> Duration {
         let remaining = self.locks.iter().map(HeldLock::remaining);
         remaining.min().unwrap_or_default()
+    }
+
+    /// Moves the maximum hold of all locks; see [`HeldLock::move_at_most`].
+    ///
+    /// # Errors
+    ///
+    /// If any lock is lost.
+    pub fn move_at_most(&self, at_most: Duration) -> Result<(), LockLost> {
+        self.check()?;
+        let mut locks = self.locks.iter();
+        locks.try_for_each(|lock| lock.move_at_most(at_most))
+    }
+
+    /// The shortest [`HeldLock::notice_max`] of the locks.
+    #[must_use]
+    pub fn notice_max(&self) -> Duration {
+        let notices = self.locks.iter().map(HeldLock::notice_max);
+        notices.min().unwrap_or_default()
     }
 
     /// Completes when less than `remaining` of any lease is left; see [`HeldLock::running_out`].

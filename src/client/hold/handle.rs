@@ -21,8 +21,9 @@ use crate::base::clock::BootInstant;
 use crate::base::error::{Error, ErrorKind};
 use crate::base::loss_reason::LossReason;
 use crate::base::outcome::{AcquiredGrant, ReleaseOutcome};
-use crate::leases::cleanup::{CleanupResult, Job, Minimum, Request};
+use crate::leases::cleanup::{CleanupResult, Job, Request};
 use crate::leases::lease::{Lease, LeaseState};
+use crate::leases::limits::HoldLimits;
 use crate::leases::lost::LockLost;
 use crate::leases::schedule::LeaseId;
 
@@ -70,11 +71,27 @@ impl HeldLock {
         }
     }
 
-    /// The work starts now, and with it the minimum hold.
-    pub(super) fn keep_at_least(&mut self, minimum: Minimum) {
-        self.has_minimum = minimum.at_least.is_some();
+    /// The work starts now, and with it the minimum and the maximum hold.
+    pub(super) fn start_work(&mut self, limits: HoldLimits) {
+        self.has_minimum = limits.at_least.is_some();
         let holds = &self.client.state.cleanup.minimum_holds;
-        holds.insert(self.client.now(), self.token().value(), minimum);
+        holds.insert(self.client.now(), self.token().value(), limits);
+        if let Some(at_most) = limits.at_most {
+            // A lock that is lost already needs no maximum.
+            let _ = self.move_at_most(at_most);
+        }
+    }
+
+    /// Moves the [maximum hold](super::Hold::at_most) to `at_most` from now, also if there was none. Call it after each step
+    /// of a job, so that a job that is stuck loses its lock. It does not contact the cluster, and the TTL stays.
+    ///
+    /// # Errors
+    ///
+    /// If the lock is lost.
+    pub fn move_at_most(&self, at_most: Duration) -> Result<(), LockLost> {
+        let (now, lease) = (self.client.now(), (self.id, &*self.lease));
+        let renewer = &self.client.renewer;
+        renewer.move_maximum(now, lease, now.plus(at_most))
     }
 
     /// Reports that the work has failed, so that releasing or dropping the lock frees it at once, in spite of a
@@ -139,13 +156,14 @@ impl HeldLock {
     /// Until when the lease certainly lives, on the clock of [`Client::now`]: the time at which the last
     /// acknowledged renewal was sent, plus the lease. Until then the cluster grants the resource to no other holder,
     /// unless an operator revokes the grant with `--now`, or the same holder acquires the resource again. A renewal with a shorter
-    /// [`ttl`](crate::Renewal::ttl) moves this time back, but only if this client sends it.
+    /// [`ttl`](crate::Renewal::ttl) moves this time back, but only if this client sends it. It is never after the
+    /// [maximum hold](super::Hold::at_most).
     ///
     /// `None` after the lock is lost. Also `None` before the first renewal if the start of the lease is not
     /// known, because the grant came from the queue or its response was repeated; see [`claimed`](Self::claimed).
     #[must_use]
     pub fn safe_until(&self) -> Option<BootInstant> {
-        self.state().safe_until
+        self.state().held_until()
     }
 
     /// Waits until [`safe_until`](Self::safe_until) differs from `known`, and returns it. It changes with each
@@ -153,7 +171,7 @@ impl HeldLock {
     pub async fn safe_until_changed(&self, known: Option<BootInstant>) -> Option<BootInstant> {
         let mut changes = self.lease.subscribe();
         let changed = |state: &LeaseState| {
-            let current = state.safe_until;
+            let current = state.held_until();
             (current != known).then_some(current)
         };
         wait_for(&mut changes, changed).await
@@ -163,7 +181,7 @@ impl HeldLock {
     #[must_use]
     pub fn remaining(&self) -> Duration {
         let now = self.client.now();
-        let safe_until = self.lease.state(now).safe_until;
+        let safe_until = self.lease.state(now).held_until();
         safe_until.map_or(Duration::ZERO, |until| until.since(now))
     }
 
@@ -219,9 +237,16 @@ impl HeldLock {
         }
     }
 
-    /// Completes when less than `remaining` of the lease is left because renewals fail, or when the lock is
-    /// lost. Use it to finish work in time. `remaining` should be less than two thirds of the TTL, which are
-    /// always left while renewals succeed.
+    /// The longest time for [`running_out`](Self::running_out) that a healthy lease never reaches: a little less than the two
+    /// thirds of the TTL that are left at each renewal, and always more than half of the TTL.
+    #[must_use]
+    pub fn notice_max(&self) -> Duration {
+        self.state().notice_max()
+    }
+
+    /// Completes when less than `remaining` is left, because renewals fail or the [maximum hold](super::Hold::at_most) is
+    /// near, or when the lock is lost. Use it to finish work in time. With more than [`notice_max`](Self::notice_max), it may
+    /// also complete while renewals succeed.
     pub fn running_out(&self, remaining: Duration) -> impl Future<Output = ()> + Send + use<> {
         let mut changes = self.lease.subscribe();
         let (lease, clock) = (
@@ -232,7 +257,7 @@ impl HeldLock {
             loop {
                 changes.mark_unchanged();
                 let state = lease.state(clock.now());
-                let deadline = state.lost_at.minus(remaining);
+                let deadline = state.ends_at().minus(remaining);
                 if state.lost().is_some() || deadline <= clock.now() {
                     return;
                 }
@@ -254,7 +279,7 @@ impl HeldLock {
     /// If the lock is lost first.
     pub async fn claimed(&self) -> Result<BootInstant, LockLost> {
         let mut changes = self.lease.subscribe();
-        let known = wait_for(&mut changes, |state| state.safe_until);
+        let known = wait_for(&mut changes, LeaseState::held_until);
         tokio::select! {
             biased;
             lost = self.lost() => Err(lost),
@@ -335,11 +360,13 @@ impl HeldLock {
             return Ok(ReleaseOutcome::Released);
         }
         self.ownership = Ownership::Released;
+        let mut busy = Some(self.client.renewer.busy());
         let (_, renewing) = self.client.renewer.remove(self.id);
         // The runtime of the renewals may shut down in the meantime. That of the caller runs.
         for runtime in [renewing, Handle::try_current().ok()] {
             let (caller, result) = oneshot::channel();
             self.start_release(Some(caller), runtime.as_ref());
+            busy.take();
             if let Some(result) = result.await.ok().and_then(Result::transpose) {
                 return result;
             }
@@ -393,6 +420,7 @@ impl Drop for HeldLock {
         if self.ownership != Ownership::Held {
             return;
         }
+        let _busy = self.client.renewer.busy();
         let (was_kept, runtime) = self.client.renewer.remove(self.id);
         let loss = self.loss().map(|lost| lost.reason);
         if loss.is_some() || thread::panicking() {
@@ -400,9 +428,13 @@ impl Drop for HeldLock {
         }
         let may_be_live = match loss {
             // A revoked grant waits for this release.
-            Some(LossReason::RuntimeStopped | LossReason::Ended(EndedHow::Revoked)) => true,
+            Some(
+                LossReason::RuntimeStopped
+                | LossReason::Closed
+                | LossReason::Ended(EndedHow::Revoked),
+            ) => true,
             // The background task has released it, but may have kept its minimum hold.
-            Some(LossReason::NotRenewed) => self.has_minimum,
+            Some(LossReason::NotRenewed | LossReason::MaximumHold) => self.has_minimum,
             _ => false,
         };
         if was_kept || may_be_live {

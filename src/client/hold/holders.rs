@@ -47,7 +47,8 @@ impl Holders {
     ///
     /// # Errors
     ///
-    /// If the cluster cannot be reached at first, if it refuses this client, or if a response is not valid.
+    /// If the cluster cannot be reached at first, if it refuses this client, if a response is not valid, or
+    /// if the client is closed.
     pub async fn next(&mut self) -> Result<Option<CurrentHolder>, Error> {
         loop {
             match self.follower.next().await {

@@ -48,7 +48,7 @@ use crate::api::Client;
 use crate::api::holder::parse_owner;
 use crate::base::error::Error;
 use crate::base::outcome::AcquiredGrant;
-use crate::leases::cleanup::Minimum;
+use crate::leases::limits::HoldLimits;
 use pending::PendingHold;
 
 /// A request to acquire and hold a resource; see [`Client::hold`]. Await it.
@@ -58,9 +58,8 @@ pub struct Hold {
     client: Client,
     resource: ResourceName,
     holder: HolderChoice,
-    ttl: Ttl,
     wait: Duration,
-    minimum: Minimum,
+    limits: HoldLimits,
 }
 
 /// How the holder is named.
@@ -109,9 +108,8 @@ impl Client {
             client: self.clone(),
             resource: resource.clone(),
             holder: HolderChoice::Unique(None),
-            ttl: Ttl::default(),
             wait: Duration::ZERO,
-            minimum: Minimum::default(),
+            limits: HoldLimits::default(),
         }
     }
 
@@ -134,7 +132,7 @@ impl Hold {
     /// recover. With at most 2 s, a lock passes to a waiter in one commit instead of two, if the waiter has waited for less
     /// than a third of it.
     pub fn ttl(mut self, ttl: Ttl) -> Self {
-        self.ttl = ttl;
+        self.limits.ttl = Some(ttl);
         self
     }
 
@@ -161,14 +159,24 @@ impl Hold {
     /// Without a [wait](Self::wait), the hold passes other holds of a busy client. It fails if it still cannot send its
     /// request within this time, or within its timeout if that is longer: the job may have run elsewhere by then.
     pub fn at_least(mut self, minimum: Ttl) -> Self {
-        self.minimum.at_least = Some(minimum);
+        self.limits.at_least = Some(minimum);
+        self
+    }
+
+    /// Loses the lock this time after the hold returns, so that a job that hangs does not keep it. It must be at least
+    /// 100 ms, and not below the [minimum](Self::at_least). [`HeldLock::move_at_most`] moves it.
+    ///
+    /// **The client releases the lock 100 ms after the loss, even if the work still runs.** Without a [TTL](Self::ttl), a
+    /// maximum below 30 s also becomes the TTL, but at least 2 s.
+    pub fn at_most(mut self, maximum: Duration) -> Self {
+        self.limits.at_most = Some(maximum);
         self
     }
 
     /// Keeps the [minimum hold](Self::at_least) after a failure too. Use it for a job that must never repeat. The hold
     /// fails if it has no minimum.
     pub fn keep_after_failure(mut self) -> Self {
-        self.minimum.keep_after_failure = true;
+        self.limits.keep_after_failure = true;
         self
     }
 
@@ -178,7 +186,7 @@ impl Hold {
     ///
     /// The hold fails if it has no minimum, or also has [`keep_after_failure`](Self::keep_after_failure).
     pub fn release_on_mark_failed(mut self) -> Self {
-        self.minimum.release_on_mark_failed = true;
+        self.limits.release_on_mark_failed = true;
         self
     }
 
@@ -218,7 +226,7 @@ impl Hold {
 
     /// A hold with a minimum and no wait is a scheduled job. Call this when the hold is awaited.
     fn begin_if_scheduled(&mut self) {
-        if let Some(minimum) = self.minimum.at_least.filter(|_| self.wait.is_zero()) {
+        if let Some(minimum) = self.limits.at_least.filter(|_| self.wait.is_zero()) {
             self.client.begin_scheduled_job(minimum.as_duration());
         }
     }
@@ -229,7 +237,7 @@ impl Hold {
         &self,
         matches: impl Fn(&ResourceName) -> bool,
     ) -> Result<(), Error> {
-        match self.minimum.at_least.is_some() && self.wait.is_zero() {
+        match self.limits.at_least.is_some() && self.wait.is_zero() {
             true => Box::pin(self.client.finish_releases(matches)).await,
             false => Ok(()),
         }
@@ -262,21 +270,34 @@ impl Hold {
         is_nested
     }
 
-    /// The TTL, which must cover the minimum hold.
-    fn lease(&self) -> Ttl {
-        self.minimum.cover(self.ttl)
-    }
-
     /// Validates the options, and returns the holder's name.
     fn prepare(&self) -> Result<Holder, Error> {
-        self.minimum.validate("hold")?;
+        self.limits.validate("hold")?;
         self.holder.choose(&self.client)
+    }
+
+    async fn start(mut self) -> Result<HeldLock, HoldError> {
+        self.begin_if_scheduled();
+        let holder = self.prepare()?;
+        self.wait_for_previous_run(|it| *it == self.resource)
+            .await?;
+        let pending = self.begin();
+        let deadline = self.client.now().plus(self.wait);
+        let result = self
+            .client
+            .unless_in_outage(deadline, self.acquire(&holder))
+            .await;
+        self.warn_if_nested(&result, || self.is_held_here(&holder));
+        pending.end(&result);
+        let mut lock = result?;
+        lock.start_work(self.limits);
+        Ok(lock)
     }
 
     /// Acquires the resource as `holder`.
     async fn acquire(&self, holder: &Holder) -> Result<HeldLock, HoldError> {
         let (client, resource) = (&self.client, self.resource.clone());
-        let request = client.acquire_request(resource, holder.clone(), self.lease());
+        let request = client.acquire_request(resource, holder.clone(), self.limits.lease());
         let mut request = request.wait(self.wait);
         request.accepts_uncommitted = !self.wait.is_zero();
         let result = queue::acquire(client, &mut request, queue::RequestIdOwner::Library).await;
@@ -295,23 +316,12 @@ impl IntoFuture for Hold {
     /// Acquires the resource and retries through elections and node failures until the client's timeout.
     /// Dropping the future is safe: nothing is renewed, and a grant whose answer did not arrive is released or
     /// expires.
-    fn into_future(mut self) -> Self::IntoFuture {
+    fn into_future(self) -> Self::IntoFuture {
+        let client = self.client.clone();
         Box::pin(async move {
-            self.begin_if_scheduled();
-            let holder = self.prepare()?;
-            self.wait_for_previous_run(|it| *it == self.resource)
-                .await?;
-            let pending = self.begin();
-            let deadline = self.client.now().plus(self.wait);
-            let result = self
-                .client
-                .unless_in_outage(deadline, self.acquire(&holder))
-                .await;
-            self.warn_if_nested(&result, || self.is_held_here(&holder));
-            pending.end(&result);
-            let mut lock = result?;
-            lock.keep_at_least(self.minimum);
-            Ok(lock)
+            client
+                .unless_closed("acquire", Box::pin(self.start()))
+                .await
         })
     }
 }
@@ -321,7 +331,7 @@ impl fmt::Debug for Hold {
         f.debug_struct("Hold")
             .field("resource", &self.resource)
             .field("holder", &self.holder)
-            .field("ttl", &self.ttl)
+            .field("ttl", &self.limits.lease())
             .field("wait", &self.wait)
             .finish_non_exhaustive()
     }

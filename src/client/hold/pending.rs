@@ -1,5 +1,6 @@
 //! Reports whether a hold gets its lock.
 
+use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,14 +42,14 @@ impl<'a> PendingHold<'a> {
             Ok(lock) => self.acquired(lock),
             Err(HoldError::Failed(error)) => self.failed(error),
             Err(loss @ HoldError::Ended { .. }) => {
-                self.not_acquired(Other, || Some(loss.to_string()))
+                self.not_acquired(Other, |event| event.because(loss))
             }
             Err(HoldError::LeftQueue {
                 how: LeftHow::Withdrawn | LeftHow::Superseded,
                 ..
-            }) => self.not_acquired(Other, || None),
+            }) => self.not_acquired(Other, identity),
             // A detached request is reported only after a last attempt has found the resource held.
-            Err(_) => self.not_acquired(Busy, || None),
+            Err(_) => self.not_acquired(Busy, identity),
         }
     }
 
@@ -62,14 +63,14 @@ impl<'a> PendingHold<'a> {
         match error.kind() {
             ErrorKind::Invalid { .. } => self.events = None,
             ErrorKind::Unavailable | ErrorKind::UnknownOutcome => {
-                self.not_acquired(Unavailable, || Some(error.to_string()));
+                self.not_acquired(Unavailable, |event| event.failed(error));
             }
-            _ => self.not_acquired(Other, || Some(error.to_string())),
+            _ => self.not_acquired(Other, |event| event.failed(error)),
         }
     }
 
     pub(super) fn refused(mut self, refusal: &TicketRefused) {
-        self.not_acquired(Other, || Some(refusal.to_string()));
+        self.not_acquired(Other, |event| event.because(refusal));
     }
 
     /// Reports each timeout in which the cluster does not answer, for a hold that goes on waiting. Its own call cannot tell:
@@ -86,31 +87,30 @@ impl<'a> PendingHold<'a> {
                 && *error.kind() == ErrorKind::Unavailable
             {
                 let error = error.for_operation("acquire", false);
-                self.report(Unavailable, || Some(error.to_string()));
+                self.report(Unavailable, |event| event.failed(&error));
             }
             pause = next.since(client.now()).max(OUTAGE_CHECK_DELAY);
         }
     }
 
-    fn not_acquired(&mut self, reason: NotAcquiredReason, error: impl FnOnce() -> Option<String>) {
-        self.report(reason, error);
+    fn not_acquired(&mut self, reason: NotAcquiredReason, explain: impl FnOnce(Event) -> Event) {
+        self.report(reason, explain);
         self.events = None;
     }
 
-    fn report(&self, reason: NotAcquiredReason, error: impl FnOnce() -> Option<String>) {
+    fn report(&self, reason: NotAcquiredReason, explain: impl FnOnce(Event) -> Event) {
         if let Some((events, start)) = self.events {
-            events.send(Event {
+            events.send(explain(Event {
                 resource: Some(self.resource.clone()),
-                error: error(),
                 reason: Some(reason),
                 ..Event::new(EventKind::NotAcquired, events.clock.now().since(start))
-            });
+            }));
         }
     }
 }
 
 impl Drop for PendingHold<'_> {
     fn drop(&mut self) {
-        self.not_acquired(Other, || Some("the hold was cancelled".to_owned()));
+        self.not_acquired(Other, |event| event.because("the hold was cancelled"));
     }
 }

@@ -35,7 +35,8 @@ impl Client {
         let (resource, deadline) = (request.resource.clone(), self.now().plus(request.wait));
         let pending = PendingHold::new(self, &resource, || self.now());
         let acquisition = acquire(self, request, RequestIdOwner::Caller);
-        let result = self.unless_in_outage(deadline, acquisition).await;
+        let acquisition = Box::pin(self.unless_in_outage(deadline, acquisition));
+        let result = self.unless_closed("acquire", acquisition).await;
         pending.end(&result);
         result
     }
@@ -88,7 +89,7 @@ async fn acquire_once(
 ) -> Result<HeldLock, HoldError> {
     let resource = request.resource.clone();
     // There is no await between the response and the handle, so a dropped future leaves no lease that would be renewed.
-    match client.acquire_with(request).await? {
+    match client.send_acquire(request).await? {
         // A short lease must not fail the call just because its response was slow.
         AcquireOutcome::Granted(grant)
             if owner == RequestIdOwner::Caller && grant.safe_until.is_some() =>

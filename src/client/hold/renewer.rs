@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 use crate::api::Client;
-use crate::base::error::{Cause, Error};
+use crate::base::error::Error;
 use crate::base::outcome::{RenewOutcome, Renewal};
 use crate::leases::cleanup::{Job, Request};
 use crate::leases::lease::{Lease, MARGIN_MAX};
@@ -72,7 +72,11 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
     let mut lowest_token = client.state.lowest_token.subscribe();
     let mut slews = SlewDetector::default();
     let mut members = pin!(client.state.follow_members());
-    while let Some((due, next)) = renewer.take_due(client.now(), calls.is_empty()) {
+    loop {
+        let busy = renewer.busy();
+        let Some((due, next)) = renewer.take_due(client.now(), calls.is_empty()) else {
+            break;
+        };
         if let Some(slew) = slews.check() {
             client.state.log.write(move || tracing::warn!("{slew}"));
         }
@@ -80,6 +84,8 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
             calls.spawn(renew(client.clone(), batch));
         }
         release_lost(&client, due.expired);
+        release_overdue(&client, due.overdue);
+        drop(busy);
         if next.is_none() && calls.is_empty() {
             continue;
         }
@@ -110,7 +116,7 @@ async fn run(client: Client, mut on_drop: MarkLostOnDrop) {
                     calls.spawn(renew(client.clone(), half));
                 }
             }
-            let now = client.now();
+            let (now, _busy) = (client.now(), renewer.busy());
             let late = renewer
                 .state()
                 .schedule
@@ -138,9 +144,16 @@ fn is_denied_in_part(batch: &RenewalBatch, result: &BatchResult) -> bool {
     let Err(Some(error)) = result else {
         return false;
     };
-    let denied = Reason::PermissionDenied.name();
-    batch.ids.len() > 1
-        && matches!(error.last_cause(), Some(Cause::NodeError { reason, .. }) if *reason == denied)
+    batch.ids.len() > 1 && error.has_reason(Reason::PermissionDenied)
+}
+
+/// A hold that has reached its maximum has failed, which ends its minimum.
+fn release_overdue(client: &Client, grants: Vec<(Renewal, Duration)>) {
+    let minimum_holds = &client.state.cleanup.minimum_holds;
+    for (grant, _) in &grants {
+        minimum_holds.end_after_failure(grant.token);
+    }
+    release_lost(client, grants);
 }
 
 /// A lost lock is released after [`MARGIN_MAX`], because its holder may work until `safe_until`.

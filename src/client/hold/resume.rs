@@ -21,7 +21,7 @@ use crate::base::loss_reason::LossReason;
 use crate::base::outcome::{AcquiredGrant, RenewOutcome};
 use crate::base::request::AcquireRequest;
 use crate::call::attempts::Attempts;
-use crate::leases::cleanup::Minimum;
+use crate::leases::limits::HoldLimits;
 use crate::transport::method::{Renew, ResumeTicket};
 
 /// A request to resume a ticket; see [`Client::resume`]. Await it.
@@ -30,8 +30,7 @@ use crate::transport::method::{Renew, ResumeTicket};
 pub struct Resume {
     client: Client,
     ticket: String,
-    ttl: Ttl,
-    pub(super) minimum: Minimum,
+    pub(super) limits: HoldLimits,
 }
 
 /// Why a [`Resume`] did not result in a lock, or why a ticket was not [renewed](Client::renew_ticket).
@@ -148,8 +147,7 @@ impl Client {
         Resume {
             client: self.clone(),
             ticket: ticket.to_owned(),
-            ttl: Ttl::default(),
-            minimum: Minimum::default(),
+            limits: HoldLimits::default(),
         }
     }
 
@@ -176,25 +174,31 @@ impl Client {
 impl Resume {
     /// The duration of the new lease; see [`Hold::ttl`](super::Hold::ttl).
     pub fn ttl(mut self, ttl: Ttl) -> Self {
-        self.ttl = ttl;
+        self.limits.ttl = Some(ttl);
         self
     }
 
     /// Keeps the resource for at least this time; see [`Hold::at_least`](super::Hold::at_least).
     pub fn at_least(mut self, minimum: Ttl) -> Self {
-        self.minimum.at_least = Some(minimum);
+        self.limits.at_least = Some(minimum);
+        self
+    }
+
+    /// Loses the lock after this time; see [`Hold::at_most`](super::Hold::at_most).
+    pub fn at_most(mut self, maximum: Duration) -> Self {
+        self.limits.at_most = Some(maximum);
         self
     }
 
     /// Keeps the minimum hold after a failure too; see [`Hold::keep_after_failure`](super::Hold::keep_after_failure).
     pub fn keep_after_failure(mut self) -> Self {
-        self.minimum.keep_after_failure = true;
+        self.limits.keep_after_failure = true;
         self
     }
 
     /// Allows an awaited hold to have a minimum; see [`Hold::release_on_mark_failed`](super::Hold::release_on_mark_failed).
     pub fn release_on_mark_failed(mut self) -> Self {
-        self.minimum.release_on_mark_failed = true;
+        self.limits.release_on_mark_failed = true;
         self
     }
 
@@ -205,7 +209,7 @@ impl Resume {
     }
 
     async fn acquire(self) -> Result<HeldLock, ResumeError> {
-        self.minimum.validate("resume")?;
+        self.limits.validate("resume")?;
         let ticket = Ticket::from_argument("resume", &self.ticket)?;
         let pending = PendingHold::new(&self.client, &ticket.sequencer.resource, || {
             self.client.now()
@@ -214,7 +218,7 @@ impl Resume {
         match &mut result {
             Ok(lock) => {
                 pending.acquired(lock);
-                lock.keep_at_least(self.minimum);
+                lock.start_work(self.limits);
             }
             Err(ResumeError::Refused(refusal)) => pending.refused(refusal),
             Err(ResumeError::Failed(error)) => pending.failed(error),
@@ -224,7 +228,7 @@ impl Resume {
 
     async fn hold(&self, ticket: &Ticket) -> Result<HeldLock, ResumeError> {
         let (client, resource) = (&self.client, &ticket.sequencer.resource);
-        let ttl = self.minimum.cover(self.ttl);
+        let ttl = self.limits.lease();
         // The cluster runs a resume as this acquire, so the same withdrawal cancels it.
         let mut request = client.acquire_request(resource.clone(), ticket.holder.clone(), ttl);
         let mut attempts = client.attempts::<ResumeTicket>();
@@ -317,7 +321,12 @@ impl IntoFuture for Resume {
     /// Dropping the future cancels the request. If the cluster has already granted it, the ticket is used up, and the client
     /// releases the lock.
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.acquire())
+        let client = self.client.clone();
+        Box::pin(async move {
+            client
+                .unless_closed("resume", Box::pin(self.acquire()))
+                .await
+        })
     }
 }
 
@@ -325,7 +334,7 @@ impl fmt::Debug for Resume {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Resume")
             .field("ticket", &self.ticket)
-            .field("ttl", &self.ttl)
+            .field("ttl", &self.limits.lease())
             .finish_non_exhaustive()
     }
 }

@@ -230,7 +230,7 @@ impl HoldRequest for Hold {
     type Error = HoldError;
 
     fn acquire_for_closure(mut self) -> BoxFuture<'static, Result<HeldLock, HoldError>> {
-        self.minimum.sees_result = true;
+        self.limits.sees_result = true;
         self.into_future()
     }
 }
@@ -240,7 +240,7 @@ impl HoldRequest for HoldSlot {
     type Error = HoldError;
 
     fn acquire_for_closure(mut self) -> BoxFuture<'static, Result<HeldLock, HoldError>> {
-        self.hold.minimum.sees_result = true;
+        self.hold.limits.sees_result = true;
         self.into_future()
     }
 }
@@ -250,7 +250,7 @@ impl HoldRequest for HoldAll {
     type Error = HoldError;
 
     fn acquire_for_closure(mut self) -> BoxFuture<'static, Result<HeldLocks, HoldError>> {
-        self.minimum.sees_result = true;
+        self.limits.sees_result = true;
         self.into_future()
     }
 }
@@ -260,7 +260,7 @@ impl HoldRequest for HoldExclusive {
     type Error = HoldError;
 
     fn acquire_for_closure(mut self) -> BoxFuture<'static, Result<HeldExclusive, HoldError>> {
-        self.0.minimum.sees_result = true;
+        self.0.limits.sees_result = true;
         self.into_future()
     }
 }
@@ -270,7 +270,7 @@ impl HoldRequest for Resume {
     type Error = ResumeError;
 
     fn acquire_for_closure(mut self) -> BoxFuture<'static, Result<HeldLock, ResumeError>> {
-        self.minimum.sees_result = true;
+        self.limits.sees_result = true;
         self.into_future()
     }
 }
@@ -280,7 +280,7 @@ impl HoldRequest for UntilHeld {
     type Error = Error;
 
     fn acquire_for_closure(mut self) -> BoxFuture<'static, Result<HeldLock, Error>> {
-        self.hold.minimum.sees_result = true;
+        self.hold.limits.sees_result = true;
         Box::pin(self)
     }
 }

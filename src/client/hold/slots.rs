@@ -15,6 +15,7 @@ use fencepost_core::grant::{LeftHow, Ttl};
 use fencepost_core::limits::{RESOURCE_NAME_CHARS_MAX, WAIT_MS_MAX};
 use fencepost_core::parts::SEMAPHORE_SLOTS_MAX;
 use fencepost_core::resource::{Holder, ResourceName};
+use fencepost_proto::failure::Reason;
 use tokio::sync::oneshot;
 use tracing::warn;
 
@@ -25,7 +26,7 @@ use super::{HeldLock, Hold, HoldError};
 use crate::api::Client;
 use crate::base::clock::BootInstant;
 use crate::base::cursor::Cursor;
-use crate::base::error::{Error, ErrorKind};
+use crate::base::error::Error;
 use crate::base::outcome::LiveGrant;
 use crate::leases::slot_callers::SlotCaller;
 
@@ -119,6 +120,12 @@ impl HoldSlot {
         self
     }
 
+    /// Loses the slot after this time; see [`Hold::at_most`].
+    pub fn at_most(mut self, maximum: Duration) -> Self {
+        self.hold = self.hold.at_most(maximum);
+        self
+    }
+
     /// Keeps the minimum hold after a failure too; see [`Hold::keep_after_failure`].
     pub fn keep_after_failure(mut self) -> Self {
         self.hold = self.hold.keep_after_failure();
@@ -159,6 +166,28 @@ impl HoldSlot {
         self
     }
 
+    async fn acquire(mut self) -> Result<HeldLock, HoldError> {
+        self.validate()?;
+        self.hold.begin_if_scheduled();
+        let search = SlotSearch::new(self.clone(), self.hold.prepare()?);
+        let prefix = search.prefix();
+        self.hold
+            .wait_for_previous_run(|it| it.as_str().starts_with(&prefix))
+            .await?;
+        let pending = self.hold.begin();
+        let result = search
+            .client()
+            .unless_in_outage(search.deadline, search.run())
+            .await;
+        let is_held_here = |slot| search.hold(slot).is_held_here(&search.holder);
+        self.hold
+            .warn_if_nested(&result, || (0..self.slots).all(is_held_here));
+        pending.end(&result);
+        let mut lock = result?;
+        lock.start_work(self.hold.limits);
+        Ok(lock)
+    }
+
     fn validate(&self) -> Result<(), Error> {
         let invalid = |field, limit| Err(Error::invalid("hold_slot", field, limit));
         if !(1..=SEMAPHORE_SLOTS_MAX).contains(&self.slots) {
@@ -180,27 +209,12 @@ impl IntoFuture for HoldSlot {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Dropping the future is safe: the client leaves the queue, and releases what it has acquired.
-    fn into_future(mut self) -> Self::IntoFuture {
+    fn into_future(self) -> Self::IntoFuture {
+        let client = self.hold.client.clone();
         Box::pin(async move {
-            self.validate()?;
-            self.hold.begin_if_scheduled();
-            let search = SlotSearch::new(self.clone(), self.hold.prepare()?);
-            let prefix = search.prefix();
-            self.hold
-                .wait_for_previous_run(|it| it.as_str().starts_with(&prefix))
-                .await?;
-            let pending = self.hold.begin();
-            let result = search
-                .client()
-                .unless_in_outage(search.deadline, search.run())
-                .await;
-            let is_held_here = |slot| search.hold(slot).is_held_here(&search.holder);
-            self.hold
-                .warn_if_nested(&result, || (0..self.slots).all(is_held_here));
-            pending.end(&result);
-            let mut lock = result?;
-            lock.keep_at_least(self.hold.minimum);
-            Ok(lock)
+            client
+                .unless_closed("acquire", Box::pin(self.acquire()))
+                .await
         })
     }
 }
@@ -356,8 +370,7 @@ impl SlotSearch {
                 Ok(None) => {}
                 // A caller's limit of grants counts this try and the position in the queue. Waiting needs only the latter.
                 Err(HoldError::Failed(error))
-                    if matches!(error.kind(), ErrorKind::Exhausted)
-                        && !error.can_have_had_effect() => {}
+                    if error.has_reason(Reason::Limit) && !error.can_have_had_effect() => {}
                 Err(error) => return Err(error),
             }
             most_ahead = most_ahead.max(ahead);
@@ -512,7 +525,7 @@ impl SlotSearch {
         let name = format!("{}{INFIX}{part}", semaphore.resource.as_str());
         let resource = ResourceName::new(name).expect("the name leaves room for its longest part");
         let client = semaphore.client.continuing();
-        client.hold(&resource).ttl(semaphore.lease())
+        client.hold(&resource).ttl(semaphore.limits.lease())
     }
 
     fn left(&self, how: LeftHow) -> HoldError {

@@ -31,7 +31,10 @@ impl Future for UntilHeld {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { hold, campaign } = self.get_mut();
-        let campaign = campaign.get_or_insert_with(|| Box::pin(hold.clone().campaign()));
+        let campaign = campaign.get_or_insert_with(|| {
+            let (client, campaign) = (hold.client.clone(), Box::pin(hold.clone().campaign()));
+            Box::pin(async move { client.unless_closed("acquire", campaign).await })
+        });
         campaign.as_mut().poll(context)
     }
 }
@@ -72,7 +75,7 @@ impl Hold {
         match &mut result {
             Ok(lock) => {
                 pending.acquired(lock);
-                lock.keep_at_least(self.minimum);
+                lock.start_work(self.limits);
             }
             Err(error) => pending.failed(error),
         }

@@ -4,7 +4,7 @@
 //! comes to the same result, and a lease that one of them has found lost stays lost. Events are sent within this
 //! step, so they are in order.
 
-use std::fmt::Display;
+use std::convert::identity;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -23,6 +23,9 @@ use crate::base::outcome::AcquiredGrant;
 /// A lease counts as lost a twentieth of its duration before its deadline, at most this long, so that the
 /// holder can react.
 pub(crate) const MARGIN_MAX: Duration = Duration::from_millis(100);
+
+/// How long a healthy renewal may take, if the lease is long enough.
+const RENEWAL_TIME_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct Lease {
     pub(crate) grant: AcquiredGrant,
@@ -44,7 +47,12 @@ pub(crate) struct LeaseState {
     /// The last failed renewal since then.
     cause: Option<Arc<Error>>,
     stalls: Stalls,
+    /// When the hold reaches its maximum.
+    maximum: Option<BootInstant>,
+    /// The loss that the holder sees. The first one stays.
     lost: Option<LockLost>,
+    /// Why the renewals have ended. They continue after the loss of a closing client, until the work has stopped.
+    end: Option<LossReason>,
 }
 
 impl LeaseState {
@@ -55,8 +63,43 @@ impl LeaseState {
             lease,
             cause: None,
             stalls: Stalls::default(),
+            maximum: None,
             lost: None,
+            end: None,
         }
+    }
+
+    fn restart(&mut self, safe_until: BootInstant, lease: Duration) {
+        *self = Self {
+            maximum: self.maximum,
+            lost: self.lost.take(),
+            ..Self::new(safe_until, lease)
+        };
+    }
+
+    pub(super) fn end(&self) -> Option<LossReason> {
+        self.end
+    }
+
+    /// When the lock is lost, unless it is renewed or its maximum moves.
+    pub(crate) fn ends_at(&self) -> BootInstant {
+        self.before_maximum(self.lost_at)
+    }
+
+    fn before_maximum(&self, time: BootInstant) -> BootInstant {
+        self.maximum.map_or(time, |maximum| maximum.min(time))
+    }
+
+    /// The [`safe_until`](Self::safe_until) of a lock that is not lost, or its maximum if that comes first.
+    pub(crate) fn held_until(&self) -> Option<BootInstant> {
+        let safe_until = self.safe_until.filter(|_| self.lost.is_none());
+        safe_until.map(|until| self.before_maximum(until))
+    }
+
+    /// The longest notice that a healthy lease never reaches, even while its renewal is on the way.
+    pub(crate) fn notice_max(&self) -> Duration {
+        let renewal = (self.lease / 12).min(RENEWAL_TIME_MAX);
+        self.lease - self.lease / 3 - margin(self.lease) - renewal
     }
 
     pub(crate) fn lost(&self) -> Option<&LockLost> {
@@ -116,7 +159,7 @@ impl Lease {
         let (_, now) = self
             .events
             .get_or_init(|| (Arc::clone(events), events.clock.now()));
-        self.report(&state, EventKind::Acquired, None, |_| now.since(start));
+        self.report(&state, EventKind::Acquired, identity, |_| now.since(start));
         self.report_end(&state);
     }
 
@@ -124,8 +167,14 @@ impl Lease {
         if let Some((lost, (_, acquired_at))) = state.lost().zip(self.events.get()) {
             let held = |now: BootInstant| now.since(*acquired_at);
             match lost.reason {
-                LossReason::Released => self.report(state, EventKind::Released, None, held),
-                _ => self.report(state, EventKind::Lost, Some(lost), held),
+                LossReason::Released => self.report(state, EventKind::Released, identity, held),
+                reason => {
+                    let explain = |event: Event| Event {
+                        loss_reason: Some(reason),
+                        ..event.because(lost)
+                    };
+                    self.report(state, EventKind::Lost, explain, held);
+                }
             }
         }
     }
@@ -135,31 +184,57 @@ impl Lease {
         &self,
         state: &LeaseState,
         kind: EventKind,
-        error: Option<&dyn Display>,
+        explain: impl FnOnce(Event) -> Event,
         duration: impl FnOnce(BootInstant) -> Duration,
     ) {
         if let Some((events, _)) = self.events.get() {
-            events.send(Event {
+            events.send(explain(Event {
                 resource: Some(self.grant.resource.clone()),
                 token: Some(self.grant.token),
                 ttl: state.lease,
-                error: error.map(ToString::to_string),
                 ..Event::new(kind, duration(events.clock.now()))
-            });
+            }));
         }
     }
 
     /// The state at `now`. The clock decides first: an expired lease is lost, even if a renewal succeeds later.
     pub(crate) fn state(&self, now: BootInstant) -> LeaseState {
-        self.state.send_if_modified(|state| {
-            let has_expired = state.lost.is_none() && state.lost_at <= now;
-            if has_expired {
-                let stall = state.stalls.explaining_a_loss(now, state.lease);
-                self.mark_lost_in(state, LossReason::NotRenewed, stall);
-            }
-            has_expired
-        });
+        self.state
+            .send_if_modified(|state| self.end_if_due(state, now));
         self.state.borrow().clone()
+    }
+
+    /// Returns whether this call has ended the lease.
+    fn end_if_due(&self, state: &mut LeaseState, now: BootInstant) -> bool {
+        let is_due = state.end.is_none() && state.ends_at() <= now;
+        if is_due && state.ends_at() < state.lost_at {
+            self.mark_lost_in(state, LossReason::MaximumHold, None);
+        } else if is_due {
+            let stall = state.stalls.explaining_a_loss(now, state.lease);
+            self.mark_lost_in(state, LossReason::NotRenewed, stall);
+        }
+        is_due
+    }
+
+    /// Moves the maximum of the hold, unless the lock is lost at `now`.
+    pub(super) fn set_maximum(&self, now: BootInstant, at: BootInstant) -> Result<(), LockLost> {
+        let mut result = Ok(());
+        self.state.send_modify(|state| {
+            self.end_if_due(state, now);
+            match &state.lost {
+                Some(lost) => result = Err(lost.clone()),
+                None => state.maximum = Some(at),
+            }
+        });
+        result
+    }
+
+    /// Reports the lock as lost because the client closes. Its renewals continue.
+    pub(super) fn ask_to_stop(&self, now: BootInstant) {
+        self.state.send_modify(|state| {
+            self.end_if_due(state, now);
+            self.announce_loss(state, LossReason::Closed, None);
+        });
     }
 
     /// How long the cluster may keep the grant without another renewal.
@@ -181,21 +256,21 @@ impl Lease {
         safe_until: BootInstant,
         lease: Duration,
     ) -> bool {
-        if self.state(now).lost.is_some() {
+        if self.state(now).end.is_some() {
             return false;
         }
         self.state.send_if_modified(|state| {
-            let renewed = LeaseState::new(safe_until, lease);
-            let is_latest = state.lost.is_none() && state.start() <= renewed.start();
+            let is_latest = state.end.is_none() && state.start() <= Some(safe_until.minus(lease));
             if is_latest {
-                self.report(state, EventKind::Renewed, None, |_| {
-                    state.lost_at.since(now)
-                });
-                *state = renewed;
+                if state.lost.is_none() {
+                    let left = |_| state.lost_at.since(now);
+                    self.report(state, EventKind::Renewed, identity, left);
+                }
+                state.restart(safe_until, lease);
             }
             is_latest
         });
-        self.state.borrow().lost.is_none()
+        self.state.borrow().end.is_none()
     }
 
     /// Shortens the lease, because a renewal with this TTL may arrive at any time from `now` on.
@@ -204,7 +279,7 @@ impl Lease {
         self.state(now);
         self.state.send_if_modified(|state| match state.safe_until {
             Some(until) if ttl < state.lease => {
-                *state = LeaseState::new(until.min(now.plus(ttl)), ttl);
+                state.restart(until.min(now.plus(ttl)), ttl);
                 true
             }
             _ => false,
@@ -231,7 +306,7 @@ impl Lease {
             }
             if is_new && state.lost.is_none() {
                 let left = |now| state.lost_at.since(now);
-                self.report(state, EventKind::RenewalFailed, Some(cause), left);
+                self.report(state, EventKind::RenewalFailed, |it| it.failed(cause), left);
             }
             false
         });
@@ -248,7 +323,7 @@ impl Lease {
     /// Marks the lease as lost. The first reason is kept.
     pub(crate) fn mark_lost(&self, reason: LossReason) {
         self.state.send_if_modified(|state| {
-            let is_alive = state.lost.is_none();
+            let is_alive = state.end.is_none();
             if is_alive {
                 self.mark_lost_in(state, reason, None);
             }
@@ -266,7 +341,14 @@ impl Lease {
     }
 
     fn mark_lost_in(&self, state: &mut LeaseState, reason: LossReason, stall: Option<Duration>) {
-        state.safe_until = None;
+        (state.safe_until, state.end) = (None, Some(reason));
+        self.announce_loss(state, reason, stall);
+    }
+
+    fn announce_loss(&self, state: &mut LeaseState, reason: LossReason, stall: Option<Duration>) {
+        if state.lost.is_some() {
+            return;
+        }
         state.lost = Some(LockLost {
             resource: self.grant.resource.clone(),
             token: self.grant.token,

@@ -30,7 +30,8 @@ impl LockLost {
         self.reason
     }
 
-    /// Returns whether the same job can succeed if it runs again later. False if the runtime has shut down.
+    /// Returns whether the same job can succeed if it runs again later. False if the client is closed, or its runtime has
+    /// shut down.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         self.reason.is_temporary()

@@ -6,6 +6,7 @@
 
 pub(crate) mod cleanup;
 pub(crate) mod lease;
+pub(crate) mod limits;
 pub(crate) mod lost;
 pub(crate) mod renewer_state;
 pub(crate) mod schedule;

@@ -7,6 +7,8 @@ use fencepost_core::token::TokenValue;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
+use super::lease::Lease;
+use super::lost::LockLost;
 use super::schedule::{DueWork, LeaseId, RenewalBatch, Schedule};
 use crate::base::clock::BootInstant;
 use crate::base::error::Error;
@@ -24,12 +26,54 @@ pub(crate) struct RenewerState {
     pub(crate) schedule: Schedule,
     /// The runtime of the background task, while it runs.
     pub(crate) runtime: Option<Handle>,
+    /// The number of [`Busy`] guards.
+    busy: usize,
+}
+
+/// Keeps a closing client waiting for a lock that is neither in the schedule nor in the cleanup queue: a hold still
+/// acquires it, or it moves from one to the other.
+pub(crate) struct Busy<'a>(&'a Renewer);
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        self.0.state().busy -= 1;
+    }
 }
 
 impl Renewer {
     pub(crate) fn state(&self) -> MutexGuard<'_, RenewerState> {
         // Each change under the lock is complete, so the state is valid even after a panic in another thread.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn busy(&self) -> Busy<'_> {
+        self.state().busy += 1;
+        Busy(self)
+    }
+
+    /// Returns whether only cleanup is left.
+    pub(crate) fn is_idle(&self) -> bool {
+        let state = self.state();
+        state.busy == 0 && state.schedule.is_empty()
+    }
+
+    /// See [`Schedule::let_all_expire`].
+    pub(crate) fn let_all_expire(&self) -> Vec<ResourceName> {
+        let resources = self.state().schedule.let_all_expire();
+        self.changed.notify_one();
+        resources
+    }
+
+    /// See [`Schedule::move_maximum`].
+    pub(crate) fn move_maximum(
+        &self,
+        now: BootInstant,
+        lease: (LeaseId, &Lease),
+        at: BootInstant,
+    ) -> Result<(), LockLost> {
+        self.state().schedule.move_maximum(now, lease, at)?;
+        self.changed.notify_one();
+        Ok(())
     }
 
     /// Records the TTLs of renewals that the application is about to send.
@@ -96,7 +140,8 @@ impl Renewer {
     ) -> Option<(DueWork, Option<BootInstant>)> {
         let mut state = self.state();
         let due = state.schedule.take_due(now);
-        if is_idle && state.schedule.is_empty() && due.expired.is_empty() {
+        if is_idle && state.schedule.is_empty() && due.expired.is_empty() && due.overdue.is_empty()
+        {
             state.runtime = None;
             return None;
         }

@@ -18,6 +18,7 @@ use fencepost_core::limits::RENEWALS_PER_COMMAND_MAX;
 use fencepost_core::resource::{Holder, ResourceName};
 
 use super::lease::Lease;
+use super::lost::LockLost;
 use super::sent_ttls::SentTtls;
 use crate::base::clock::BootInstant;
 use crate::base::error::{Error, ErrorKind};
@@ -41,6 +42,8 @@ const RESEND_DELAY_MIN: Duration = Duration::from_millis(50);
 /// events have separate timers, and that of the renewal is started earlier and is more exact.
 const AVOIDANCE_LEAD: Duration = Duration::from_millis(10);
 
+const REVOKED: LossReason = LossReason::Ended(EndedHow::Revoked);
+
 /// Identifies a lease of this client. Later leases have higher ids.
 pub(crate) type LeaseId = u64;
 
@@ -52,6 +55,10 @@ pub(crate) struct Schedule {
     newest: BTreeMap<(ResourceName, Holder), LeaseId>,
     last_id: LeaseId,
     pub(super) sent_ttls: SentTtls,
+    is_closed: bool,
+    /// Grants that a cluster in memory has revoked. Their responses may still be on the way.
+    #[cfg(feature = "testing")]
+    revoked: BTreeSet<fencepost_core::token::Token>,
 }
 
 struct Entry {
@@ -112,6 +119,8 @@ pub(crate) struct DueWork {
     /// Grants whose lease has expired on this client. The caller releases them, because the cluster may have
     /// renewed them without the response arriving. Each has its longest TTL.
     pub(crate) expired: Vec<(Renewal, Duration)>,
+    /// The same for holds that have reached their maximum.
+    pub(crate) overdue: Vec<(Renewal, Duration)>,
 }
 
 impl Schedule {
@@ -149,6 +158,13 @@ impl Schedule {
         let shortest = self.sent_ttls.shortest(lease.grant.token.value());
         if shortest.is_some_and(|ttl| ttl < lease.grant.lease) {
             lease.forget_deadline();
+        }
+        if self.is_closed {
+            lease.ask_to_stop(now);
+        }
+        #[cfg(feature = "testing")]
+        if self.revoked.remove(&lease.grant.token) {
+            lease.mark_lost(REVOKED);
         }
         let state = lease.state(now);
         let entry = Entry {
@@ -203,6 +219,49 @@ impl Schedule {
         }
     }
 
+    /// Moves the maximum of the hold whose lease has `id`, unless the lock is lost.
+    pub(super) fn move_maximum(
+        &mut self,
+        now: BootInstant,
+        (id, lease): (LeaseId, &Lease),
+        at: BootInstant,
+    ) -> Result<(), LockLost> {
+        lease.set_maximum(now, at)?;
+        self.reschedule(id, now);
+        Ok(())
+    }
+
+    /// Reports all present and later leases as lost because the client closes. They stay in the schedule.
+    pub(crate) fn ask_to_stop(&mut self, now: BootInstant) {
+        self.is_closed = true;
+        for entry in self.leases.values() {
+            entry.lease.ask_to_stop(now);
+        }
+    }
+
+    /// Stops all renewals without a release, and returns the resources.
+    pub(super) fn let_all_expire(&mut self) -> Vec<ResourceName> {
+        let entries = self.leases.values();
+        let resources = entries.map(|entry| {
+            entry.lease.mark_detached();
+            entry.lease.grant.resource.clone()
+        });
+        let resources = resources.collect();
+        self.lose_all();
+        resources
+    }
+
+    /// Marks the lease of a grant that has ended as revoked, now or when it is inserted.
+    #[cfg(feature = "testing")]
+    pub(crate) fn revoke(&mut self, token: fencepost_core::token::Token) {
+        let mut entries = self.leases.iter();
+        let id = entries.find_map(|(id, entry)| (entry.lease.grant.token == token).then_some(*id));
+        match id.and_then(|id| self.remove(id)) {
+            Some(lease) => lease.mark_lost(REVOKED),
+            None => self.revoked.extend([token]),
+        }
+    }
+
     /// Marks the leases with lower tokens as lost, because their cluster was replaced.
     pub(crate) fn lose_below(&mut self, lowest_token: u64) {
         let entries = self.leases.iter();
@@ -221,8 +280,11 @@ impl Schedule {
             return;
         };
         self.due.remove(&(entry.next, id));
-        let lost_at = entry.lease.state(now).lost_at;
-        entry.next = entry.renew_at.min(lost_at);
+        let state = entry.lease.state(now);
+        entry.next = match state.end() {
+            Some(REVOKED) => state.ends_at(),
+            _ => entry.renew_at.min(state.ends_at()),
+        };
         entry.lease.attend(now, entry.next);
         self.due.insert((entry.next, id));
     }
@@ -240,9 +302,18 @@ impl Schedule {
                 continue;
             };
             let state = entry.lease.state(now);
-            if state.lost().is_some() {
-                work.expired
-                    .push((entry.lease.grant.renewal(), entry.lease.longest_ttl()));
+            if let Some(end) = state.end() {
+                let grant = (entry.lease.grant.renewal(), entry.lease.longest_ttl());
+                match end {
+                    // The work may still run, so only the maximum releases a revoked grant.
+                    REVOKED if now < state.ends_at() => {
+                        self.reschedule(id, now);
+                        continue;
+                    }
+                    REVOKED if state.ends_at() == state.lost_at => {}
+                    REVOKED | LossReason::MaximumHold => work.overdue.push(grant),
+                    _ => work.expired.push(grant),
+                }
                 self.remove(id);
             } else if entry.renew_at.since(now) <= state.lease / 12 {
                 is_renewal_due |= entry.renew_at <= now;
@@ -336,7 +407,13 @@ impl Schedule {
                     false
                 }
             });
-            if is_alive {
+            // `take_due` decides when to release a revoked grant, and one that has reached its maximum.
+            let is_deferred = || match lease.state(now).end() {
+                Some(REVOKED) => true,
+                Some(LossReason::MaximumHold) => self.leases.contains_key(id),
+                _ => false,
+            };
+            if is_alive || is_deferred() {
                 self.reschedule(*id, now);
                 continue;
             }

@@ -4,11 +4,16 @@
 //! does. The router avoids such endpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use fencepost_proto::v1::Member;
 
+use super::router::REMEMBERED_MAX;
 use crate::base::address::Address;
 use crate::base::clock::BootInstant;
+
+/// The least time between two checks of one new address.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the client knows about the lists of members so far. The router has their addresses.
 #[derive(Default)]
@@ -24,8 +29,17 @@ pub(crate) struct MemberLists {
     /// The endpoints that have ever answered for this cluster, or that a member has advertised.
     pub(crate) confirmed: BTreeSet<Address>,
     /// An endpoint has answered as the member that advertises it, so there is no proxy or translated port.
-    is_direct: bool,
+    pub(crate) is_direct: bool,
+    /// The addresses of members that are no endpoints. Only a client that detects proxies checks them.
+    checks: BTreeMap<Address, Check>,
     pub(crate) has_warned: bool,
+}
+
+/// Whether an address has answered for this cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Check {
+    BegunAt(BootInstant),
+    Passed,
 }
 
 pub(crate) fn advertises(member: &Member, address: &Address) -> bool {
@@ -39,6 +53,37 @@ impl MemberLists {
         self.members.clear();
         self.aliases.clear();
         self.confirmed.clear();
+        self.checks.clear();
+    }
+
+    /// Returns the addresses of members that need a check at `now`, and forgets those of former members. Behind a proxy,
+    /// there are none.
+    pub(crate) fn begin_checks(&mut self, endpoints: &[Address], now: BootInstant) -> Vec<Address> {
+        let members = self.members.iter().filter(|_| self.is_direct);
+        let others = members.filter(|member| !endpoints.iter().any(|it| advertises(member, it)));
+        let others = others.filter_map(|member| member.client_address.parse().ok());
+        let mut others: Vec<Address> = others.take(REMEMBERED_MAX).collect();
+        self.checks.retain(|address, _| others.contains(address));
+        others.retain(|address| match self.checks.get(address) {
+            Some(Check::Passed) => false,
+            Some(Check::BegunAt(at)) => now.since(*at) >= CHECK_INTERVAL,
+            None => true,
+        });
+        let begun = others.iter().map(|it| (it.clone(), Check::BegunAt(now)));
+        self.checks.extend(begun);
+        others
+    }
+
+    pub(crate) fn pass_check(&mut self, address: &Address) {
+        if let Some(check) = self.checks.get_mut(address) {
+            *check = Check::Passed;
+        }
+    }
+
+    /// The addresses that have passed their check.
+    pub(crate) fn checked(&self) -> impl Iterator<Item = &str> {
+        let passed = self.checks.iter().filter(|(_, it)| **it == Check::Passed);
+        passed.map(|(address, _)| address.as_str())
     }
 
     /// Returns whether the endpoint has led to this cluster, and is outdated now. Any server may have its address by now.

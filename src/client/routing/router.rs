@@ -42,8 +42,10 @@ pub(crate) struct Router {
     current: Vec<Address>,
     outage: Option<Outage>,
     leader: Option<Address>,
-    /// Whether to follow hints that name no configured endpoint.
+    /// Whether to follow hints that name neither a configured endpoint nor a known member.
     follows_any_hint: bool,
+    /// The last hint was such a one, and was not followed.
+    has_ignored_hint: bool,
     /// The highest term of a leader hint. A node that lags behind may name an earlier leader.
     term: u64,
     /// The configured endpoint that is tried next.
@@ -86,6 +88,7 @@ impl Router {
             outage: None,
             leader: None,
             follows_any_hint: true,
+            has_ignored_hint: false,
             term: 0,
             next_index,
             unreachable: Vec::new(),
@@ -94,8 +97,8 @@ impl Router {
         }
     }
 
-    /// Ignores all leaders that are not configured.
-    pub(crate) fn keep_to_endpoints(&mut self) {
+    /// Ignores all leaders that are neither configured nor known members.
+    pub(crate) fn keep_to_known_nodes(&mut self) {
         self.follows_any_hint = false;
     }
 
@@ -117,8 +120,11 @@ impl Router {
 
     /// Returns whether the leader is neither configured nor a known member.
     pub(crate) fn has_unknown_leader(&self) -> bool {
-        let is_known = |leader| self.configured.contains(leader) || self.members.contains(leader);
-        !self.leader.iter().all(is_known)
+        self.has_ignored_hint || !self.leader.iter().all(|leader| self.is_known(leader))
+    }
+
+    fn is_known(&self, address: &Address) -> bool {
+        self.configured.contains(address) || self.members.contains(address)
     }
 
     /// The next node in a round that has already tried `tried`. `None` ends the round.
@@ -189,7 +195,8 @@ impl Router {
         let Ok(address) = hint.parse::<Address>() else {
             return;
         };
-        if !self.follows_any_hint && !self.configured.contains(&address) {
+        self.has_ignored_hint = !self.follows_any_hint && !self.is_known(&address);
+        if self.has_ignored_hint {
             self.leader = None;
         } else if !self.is_unreachable(&address, now) && !self.distrusted.contains(&address) {
             self.leader = Some(address);
@@ -204,6 +211,9 @@ impl Router {
         });
         let members = members.take(REMEMBERED_MAX).collect();
         replace_in_order(&mut self.members, members);
+        if !self.follows_any_hint && !self.leader.iter().all(|leader| self.is_known(leader)) {
+            self.leader = None;
+        }
     }
 
     /// Replaces the outdated endpoints. Call it after each change of the members.

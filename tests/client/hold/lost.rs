@@ -234,3 +234,27 @@ fn a_runtime_that_shuts_down_marks_its_locks_as_lost() {
     // The runtime that would release the lock has shut down, so this does nothing.
     drop(lock);
 }
+
+#[tokio::test]
+async fn a_late_renewal_does_not_release_a_revoked_lock_under_its_work() {
+    let answer = Arc::new(Notify::new());
+    let signal = Arc::clone(&answer);
+    let node = FakeNode::start(move |call, before| match (call, before) {
+        ("renew", 0) => Action::After(Arc::clone(&signal), Box::new(Action::Answer)),
+        ("renew", _) => Action::Ended(v1::EndedHow::Revoked),
+        _ => Action::Answer,
+    })
+    .await;
+    let clock = ManualClock::new();
+    let client = client_on(clock.clone(), &node);
+    let lock = hold(&client, "jobs", 30_000).await;
+    clock.advance(10 * SECOND);
+    wait_until("the lease is renewed", || node.count("renew") == 1).await;
+    clock.advance(2 * SECOND);
+    wait_lost(&lock).await;
+    answer.notify_one();
+    // Three times the delay of such a release.
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    in_time(client.finish()).await;
+    assert_eq!(node.count("release"), 0);
+}

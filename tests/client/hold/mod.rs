@@ -2,9 +2,11 @@
 
 mod blocking;
 mod cleanup;
+mod closing;
 mod events;
 mod group;
 mod lost;
+mod maximum;
 mod minimum;
 mod names;
 mod release;

@@ -1,5 +1,6 @@
 //! Reads one watch over successive streams: opens them, and replaces those that fail.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,7 +90,9 @@ impl Watcher {
             tokio::time::sleep(backoff::RETRY_DELAY + delay).await;
             self.attempts = new_attempts(&self.state);
         }
-        let result = self.next_batch().await;
+        let state = Arc::clone(&self.state);
+        let result = state.closing.unless_begun(pin!(self.next_batch())).await;
+        let result = result.unwrap_or_else(|| Err(Error::new("watch", ErrorKind::Closed)));
         self.has_failed = result.is_err();
         result.map_err(|error| self.end_if_refused(error))
     }

@@ -10,6 +10,8 @@ use fencepost_core::resource::ResourceName;
 use fencepost_core::token::Token;
 
 use super::address::Address;
+use super::error::Error;
+use super::loss_reason::LossReason;
 
 /// Something that has happened to a hold or to the client; see [`Options::listener`](crate::Options::listener).
 #[derive(Debug, Clone)]
@@ -31,6 +33,8 @@ pub struct Event {
     /// The message of a failure or a loss.
     pub error: Option<String>,
     pub(crate) reason: Option<NotAcquiredReason>,
+    pub(crate) failed_call: Option<Error>,
+    pub(crate) loss_reason: Option<LossReason>,
 }
 
 /// Why a hold has ended without its lock; see [`Event::reason`].
@@ -101,6 +105,35 @@ impl Event {
         self.reason
     }
 
+    /// The error behind [`EventKind::RenewalFailed`], and behind [`EventKind::NotAcquired`] if a call has failed.
+    #[must_use]
+    pub const fn failed_call(&self) -> Option<&Error> {
+        self.failed_call.as_ref()
+    }
+
+    /// Why the lock was lost, for [`EventKind::Lost`].
+    #[must_use]
+    pub const fn loss_reason(&self) -> Option<LossReason> {
+        self.loss_reason
+    }
+
+    /// Adds the error of a call.
+    pub(crate) fn failed(self, error: &Error) -> Self {
+        Self {
+            error: Some(error.to_string()),
+            failed_call: Some(error.clone()),
+            ..self
+        }
+    }
+
+    /// Adds the message of any other failure.
+    pub(crate) fn because(self, message: impl ToString) -> Self {
+        Self {
+            error: Some(message.to_string()),
+            ..self
+        }
+    }
+
     pub(crate) fn new(kind: EventKind, duration: Duration) -> Self {
         Self {
             kind,
@@ -111,6 +144,8 @@ impl Event {
             node: None,
             error: None,
             reason: None,
+            failed_call: None,
+            loss_reason: None,
         }
     }
 }

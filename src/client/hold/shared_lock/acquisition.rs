@@ -39,7 +39,7 @@ impl SideRequest {
         pending.end(&result);
         let mut lock = result?;
         lock.why_not_detachable = Some(NOT_DETACHABLE);
-        lock.keep_at_least(self.hold.minimum);
+        lock.start_work(self.hold.limits);
         Ok(lock)
     }
 
@@ -117,7 +117,7 @@ impl SideRequest {
 
     async fn try_slot(&self, client: &Client, slot: ResourceName) -> Result<HeldLock, HoldError> {
         let timeout = client.timeout;
-        let hold = client.hold(&slot).ttl(self.hold.lease());
+        let hold = client.hold(&slot).ttl(self.hold.limits.lease());
         // The call outlasts an outage for as long as a waiting one would.
         let hold = hold.timeout(timeout.saturating_add(self.remaining()));
         let result = hold.acquire(&self.holder).await;
@@ -127,7 +127,7 @@ impl SideRequest {
     }
 
     async fn queue_for(&self, resource: ResourceName) -> Result<HeldLock, HoldError> {
-        let hold = self.client().hold(&resource).ttl(self.hold.lease());
+        let hold = self.client().hold(&resource).ttl(self.hold.limits.lease());
         let hold = hold.wait(self.remaining());
         let result = hold.acquire(&self.holder).await;
         hold.warn_if_nested(&result, || hold.is_held_here(&self.holder));

@@ -75,6 +75,21 @@ impl HeldExclusive {
         self.lock.remaining()
     }
 
+    /// Moves the maximum hold; see [`HeldLock::move_at_most`].
+    ///
+    /// # Errors
+    ///
+    /// If the lock is lost.
+    pub fn move_at_most(&self, at_most: Duration) -> Result<(), LockLost> {
+        self.lock.move_at_most(at_most)
+    }
+
+    /// The longest useful time for [`running_out`](Self::running_out); see [`HeldLock::notice_max`].
+    #[must_use]
+    pub fn notice_max(&self) -> Duration {
+        self.lock.notice_max()
+    }
+
     /// Completes when less than `remaining` of the lease is left; see [`HeldLock::running_out`].
     pub fn running_out(&self, remaining: Duration) -> impl Future<Output = ()> + Send + use<> {
         self.lock.running_out(remaining)

@@ -81,6 +81,11 @@ impl HoldShared {
         Self(self.0.wait(wait))
     }
 
+    /// Loses the lock this time after the hold returns; see [`Hold::at_most`].
+    pub fn at_most(self, maximum: Duration) -> Self {
+        Self(self.0.at_most(maximum))
+    }
+
     /// Replaces the timeout of the client for this hold; see [`Hold::timeout`].
     pub fn timeout(self, timeout: Duration) -> Self {
         Self(self.0.timeout(timeout))
@@ -122,6 +127,11 @@ impl HoldExclusive {
         Self(self.0.release_on_mark_failed())
     }
 
+    /// Loses the lock this time after the hold returns; see [`Hold::at_most`].
+    pub fn at_most(self, maximum: Duration) -> Self {
+        Self(self.0.at_most(maximum))
+    }
+
     /// Replaces the timeout of the client for this hold; see [`Hold::timeout`].
     pub fn timeout(self, timeout: Duration) -> Self {
         Self(self.0.timeout(timeout))
@@ -139,10 +149,12 @@ impl IntoFuture for HoldShared {
 
     /// Dropping the future is safe: the client leaves the queue, and releases what it has acquired.
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
+        let client = self.0.client.clone();
+        let acquire = Box::pin(async move {
             let request = SideRequest::new(self.0, Side::Shared)?;
             request.run().await
-        })
+        });
+        Box::pin(async move { client.unless_closed("acquire", acquire).await })
     }
 }
 
@@ -152,7 +164,8 @@ impl IntoFuture for HoldExclusive {
 
     /// Dropping the future is safe: the client leaves the queue, and releases what it has acquired.
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
+        let client = self.0.client.clone();
+        let acquire = Box::pin(async move {
             let name = self.0.resource.clone();
             let request = SideRequest::new(self.0, Side::Exclusive)?;
             let resource = request.names.exclusive();
@@ -162,6 +175,7 @@ impl IntoFuture for HoldExclusive {
                 .await?;
             let lock = request.run().await?;
             Ok(HeldExclusive::new(name, lock, request.names.all()))
-        })
+        });
+        Box::pin(async move { client.unless_closed("acquire", acquire).await })
     }
 }

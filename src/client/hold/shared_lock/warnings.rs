@@ -10,7 +10,7 @@ use crate::hold::Hold;
 pub(super) fn warn_of_mistakes(hold: &Hold) {
     let state = &hold.client.state;
     let given = &state.shared_lock_warnings;
-    if hold.minimum.at_least.is_some() && !given.minimum_hold.swap(true, Ordering::Relaxed) {
+    if hold.limits.at_least.is_some() && !given.minimum_hold.swap(true, Ordering::Relaxed) {
         let name = hold.resource.clone();
         state.log.write(move || {
             warn!(

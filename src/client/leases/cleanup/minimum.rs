@@ -3,49 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use fencepost_core::grant::Ttl;
 use fencepost_core::token::TokenValue;
 
 use crate::base::clock::BootInstant;
-use crate::base::error::Error;
-
-/// The options of a hold that set its minimum.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Minimum {
-    pub(crate) at_least: Option<Ttl>,
-    pub(crate) keep_after_failure: bool,
-    pub(crate) release_on_mark_failed: bool,
-    /// The library runs the work as a closure, and so sees a failure by itself.
-    pub(crate) sees_result: bool,
-}
-
-impl Minimum {
-    pub(crate) fn validate(self, operation: &'static str) -> Result<(), Error> {
-        const NO_MINIMUM: &str = "it needs a minimum hold, so also set at_least";
-        let options = (self.keep_after_failure, self.release_on_mark_failed);
-        let (field, limit) = match (self.at_least, options) {
-            (_, (true, true)) => (
-                "release_on_mark_failed",
-                "it contradicts keep_after_failure, so set only one of them",
-            ),
-            (None, (true, _)) => ("keep_after_failure", NO_MINIMUM),
-            (None, (_, true)) => ("release_on_mark_failed", NO_MINIMUM),
-            (Some(_), (false, false)) if !self.sees_result => (
-                "at_least",
-                "an awaited hold cannot see that its work has failed, so a retry would be skipped. Pass the work to \
-                 `run` as a closure. Or add `release_on_mark_failed` and call `mark_failed` after a failure, or add \
-                 `keep_after_failure`",
-            ),
-            _ => return Ok(()),
-        };
-        Err(Error::invalid(operation, field, limit.to_owned()))
-    }
-
-    /// Raises `ttl` to the minimum, so that the lock stays held after a crash.
-    pub(crate) fn cover(self, ttl: Ttl) -> Ttl {
-        self.at_least.map_or(ttl, |at_least| at_least.max(ttl))
-    }
-}
+use crate::leases::limits::HoldLimits;
 
 #[derive(Default)]
 pub(crate) struct MinimumHolds(Mutex<Ends>);
@@ -64,13 +25,13 @@ struct End {
 }
 
 impl MinimumHolds {
-    pub(crate) fn insert(&self, now: BootInstant, token: TokenValue, minimum: Minimum) {
-        let Some(at_least) = minimum.at_least else {
+    pub(crate) fn insert(&self, now: BootInstant, token: TokenValue, limits: HoldLimits) {
+        let Some(at_least) = limits.at_least else {
             return;
         };
         let end = End {
             at: now.plus(at_least.as_duration()),
-            keep_after_failure: minimum.keep_after_failure,
+            keep_after_failure: limits.keep_after_failure,
             is_finished: false,
         };
         let mut ends = self.ends();

@@ -11,7 +11,6 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use crate::base::log::Log;
-pub(crate) use minimum::Minimum;
 use minimum::MinimumHolds;
 use queue::CleanupQueue;
 

@@ -77,16 +77,6 @@ impl Language {
         self.name != PYTHON.name && !self.has_single_calls()
     }
 
-    /// Whether a hold can have a maximum. Rust programs use `tokio::time::timeout`.
-    pub(super) fn has_maximum_hold(self) -> bool {
-        self.name != RUST.name
-    }
-
-    /// Whether the client refuses a notice that a healthy lease would always give.
-    pub(super) fn limits_notices(self) -> bool {
-        self.name != RUST.name
-    }
-
     /// How many releases a client has in progress at a node that is near.
     pub(super) fn releases_at_once(self) -> usize {
         match self.name {
@@ -103,19 +93,17 @@ impl Language {
         !matches!(self.name, "java" | "typescript")
     }
 
-    /// Rust has no `close`: a program drops its locks.
-    pub(super) fn can_close(self) -> bool {
-        self.name != RUST.name
-    }
-
     /// Whether this command has a form in which the library cannot see the result of the work.
     pub(super) fn has_handle(self, op: &str) -> bool {
         self.name != GO.name || matches!(op, "hold" | "resume")
     }
 
-    /// Whether the client stays behind a proxy without a setting. Each release of Rust has called the advertised leader.
-    pub(super) fn detects_proxies(self) -> bool {
-        self.name != RUST.name
+    /// Makes the client stay behind a proxy. Only Rust needs an option for that.
+    pub(super) fn detecting_proxies(self) -> Self {
+        match self.name == RUST.name {
+            true => self.with_argument("--detect-proxies"),
+            false => self,
+        }
     }
 
     /// Whether a client that has used its cluster works again as soon as one node of that cluster answers.

@@ -133,10 +133,9 @@ pub(super) async fn unused_members(language: Language) {
     start_advertising(&mut cluster, advertised.clone()).await;
 
     let proxy = Proxy::start(cluster.layout.client_address(1));
-    let mut behind_proxy = language.command(&proxy.address().to_string());
-    if !language.detects_proxies() {
-        behind_proxy.env(SETTING, "false");
-    }
+    let mut behind_proxy = language
+        .detecting_proxies()
+        .command(&proxy.address().to_string());
     let driver = exercise(&mut behind_proxy, &cluster, || proxy.disconnect()).await;
     let connections = [&first, &second].map(|proxy| proxy.traffic().connections);
     assert_eq!(connections, [0, 0], "the client has bypassed its proxy");

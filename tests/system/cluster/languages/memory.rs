@@ -1,4 +1,4 @@
-//! The steps that need no network, against the `MemoryCluster` of a package.
+//! The steps that need no network, against the `MemoryCluster` of a client.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -41,7 +41,7 @@ pub(super) async fn without_a_network(fixture: &Fixture<impl Backend>, language:
         the_next_period_finds_the_lock_free(fixture)
     );
     a_job_that_did_not_start_keeps_nothing(fixture).await;
-    closing_is_a_failure(fixture, language).await;
+    closing_is_a_failure(fixture).await;
 }
 
 /// The fields of a hold with a minimum of an hour, in which each of `options` is true.
@@ -221,27 +221,19 @@ async fn a_job_that_did_not_start_keeps_nothing(
     fixture.wait_until_free(first).await;
 }
 
-async fn closing_is_a_failure(
-    fixture @ Fixture { driver, .. }: &Fixture<impl Backend>,
-    language: Language,
-) {
+async fn closing_is_a_failure(fixture @ Fixture { driver, .. }: &Fixture<impl Backend>) {
     let mut jobs = Vec::new();
     for op in KINDS {
         jobs.push(Job::start(driver, op, &[]).await);
         jobs.push(Job::start(driver, op, &[KEEP]).await);
     }
-    // A Rust program only drops its handle, which is no loss.
-    if language.can_close() {
-        jobs.push(Job::start(driver, "hold", &["handle", MARK]).await);
-    }
+    jobs.push(Job::start(driver, "hold", &["handle", MARK]).await);
     driver.send("close", "close");
     driver.expect("close", "closed").await;
     for job in &jobs {
-        if language.can_close() {
-            driver.wait_for_notice_of_loss(&job.id).await;
-            let lost = &driver.notifications(&job.id, "lost")[0];
-            assert_eq!(lost["reason"], "closed", "{lost}");
-        }
+        driver.wait_for_notice_of_loss(&job.id).await;
+        let lost = &driver.notifications(&job.id, "lost")[0];
+        assert_eq!(lost["reason"], "closed", "{lost}");
         job.assert_failed(fixture, "closing").await;
     }
 }

@@ -105,7 +105,8 @@ macro_rules! long_cases {
             names::one_name_for_all_nodes, names::one_name_with_tls, names::unreliable_lookups,
             names::another_cluster_at_an_old_address, busy_or_outage::an_outage_is_not_a_busy_lock,
             many_locks::many_locks, many_locks::thousands_of_waiters, many_locks::closing_with_many_locks,
-            early_grants::early_grants, early_grants::hand_over_across_zones
+            early_grants::early_grants, early_grants::hand_over_across_zones, closing::closing_with_running_work,
+            memory::in_memory, memory::outage_in_memory, memory::shared_locks_in_memory, memory::scheduled_jobs_in_memory
         }
     };
 }
@@ -116,8 +117,7 @@ macro_rules! package_cases {
         long_cases! { $language }
         cases! {
             $language,
-            basics::basics, memory::in_memory, memory::outage_in_memory, memory::shared_locks_in_memory,
-            memory::scheduled_jobs_in_memory, closing::closing_with_running_work, programs::example, programs::service
+            basics::basics, programs::example, programs::service
             $(, $file::$case)*
         }
     };

@@ -42,9 +42,7 @@ pub(super) async fn pending_revocations(language: Language) {
         the_end_of_the_work_ends_an_unnoticed_revocation(fixture, op).await;
     }
     shared::pending_revocations(fixture).await;
-    if language.can_close() {
-        closing_waits_for_revoked_work(fixture).await;
-    }
+    closing_waits_for_revoked_work(fixture).await;
 }
 
 /// Returns the id of the hold, and one of its resources.

@@ -1,7 +1,7 @@
 //! The driver of the Rust client. `driver.rs` has the protocol. `benches/clients` builds this file as a program.
-//!
-//! The library has no `close`: a program drops its locks and futures, and awaits `Client::finish`. So does this driver,
-//! and the errors of kind `closed` are its own.
+
+#[path = "rust_driver_memory.rs"]
+mod memory;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -16,8 +16,8 @@ use std::{
 
 use fencepost::{
     Client, DetachError, Error, ErrorKind, Event, HeldExclusive, HeldLock, HeldLocks, Hold,
-    HoldAll, HoldError, HoldShared, HoldSlot, LockLost, LossReason, NotAcquiredReason, Options,
-    ResumeError, RunError, grant::Ttl, resource::ResourceName, sequencer::Sequencer,
+    HoldAll, HoldError, HoldSlot, LockLost, LossReason, NotAcquiredReason, Options, ResumeError,
+    RunError, grant::Ttl, resource::ResourceName, sequencer::Sequencer,
 };
 use futures_util::{
     FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _,
@@ -35,10 +35,7 @@ use tokio::{
     task::{JoinHandle, JoinSet, block_in_place},
 };
 
-/// The gRPC status codes.
-const PERMISSION_DENIED: u8 = 7;
-const RESOURCE_EXHAUSTED: u8 = 8;
-const UNIMPLEMENTED: u8 = 12;
+use memory::Memory;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -49,9 +46,11 @@ struct Command {
     resources: Vec<String>,
     slots: u32,
     prefix: String,
-    ttl_ms: u64,
+    ttl_ms: Option<u64>,
     wait_ms: u64,
     at_least_ms: Option<u64>,
+    at_most_ms: Option<u64>,
+    ignores_close: bool,
     keep_after_failure: bool,
     release_on_mark_failed: bool,
     handle: bool,
@@ -60,7 +59,7 @@ struct Command {
     owner: Option<String>,
     ticket: String,
     keep_ms: u64,
-    notice_ms: u64,
+    notice_ms: i64,
     duration_ms: u64,
     count: u32,
     holders: u32,
@@ -68,6 +67,7 @@ struct Command {
     endpoints: String,
     cluster_id: Option<String>,
     follow_members: Option<bool>,
+    detect_proxies: bool,
     single_calls: Option<bool>,
     events: bool,
 }
@@ -77,7 +77,11 @@ type Outcome<T = Value> = Result<T, Value>;
 
 pub(super) async fn run() {
     let endpoints = env::var("FENCEPOST_ENDPOINTS").unwrap();
-    let mut client = Client::connect(endpoints.split(','), options()).unwrap();
+    let memory = has_argument("--memory").then(Memory::new);
+    let mut client = match &memory {
+        Some(memory) => memory.cluster.client(options()).unwrap(),
+        None => Client::connect(endpoints.split(','), options()).unwrap(),
+    };
     let (sender, mut lines) = mpsc::unbounded_channel();
     thread::spawn(move || {
         io::stdin()
@@ -88,41 +92,48 @@ pub(super) async fn run() {
 
     // Each command is a task. It receives the later commands with its id, and a hold ends when their sender is dropped.
     let (mut tasks, mut senders) = (JoinSet::new(), HashMap::new());
-    let mut is_closed = false;
     while let Some(line) = lines.recv().await {
         let command: Command = serde_json::from_str(&line).unwrap();
         let id = command.id.clone();
         match command.op.as_str() {
             "connect" => {
-                (client, is_closed) = (connect(&command), false);
+                client = connect(&command);
                 print(&id, json!({"event": "connected"}));
             }
-            "check" if is_closed => print(&id, json!({"event": "checked", "ok": false})),
-            _ if is_closed => print(&id, closed()),
+            op if memory::OPS.contains(&op) => {
+                let memory = memory.clone().expect("the driver has --memory");
+                tasks.spawn(async move {
+                    let (Ok(event) | Err(event)) = memory.execute(&command).await;
+                    print(&id, event);
+                });
+            }
             "hold" | "hold_slot" | "hold_all" | "elect" | "hold_many" | "inspect" | "cycle"
             | "follow" | "resume" | "release_ticket" | "renew_ticket" | "ticket_of"
-            | "hold_shared" | "hold_exclusive" | "list" => {
+            | "hold_shared" | "hold_exclusive" | "list" | "close" => {
                 let (sender, ops) = mpsc::unbounded_channel();
                 senders.insert(id, sender);
                 tasks.spawn(execute(client.clone(), command, ops));
             }
-            "close" => {
-                is_closed = true;
-                senders.clear();
-                std::mem::take(&mut tasks).join_all().await;
-                client.finish().await;
-                print(&id, json!({"event": "closed"}));
-            }
-            _ => assert!(senders[&id].send(command).is_ok(), "the hold is open"),
+            // Closing the client ends holds by itself.
+            _ => match senders[&id].send(command) {
+                Err(unsent) if unsent.0.op == "check" => {
+                    print(&id, json!({"event": "checked", "ok": false}));
+                }
+                _ => {}
+            },
         }
     }
     drop(senders);
     tasks.join_all().await;
-    client.finish().await;
+    client.close().await;
+}
+
+fn has_argument(name: &str) -> bool {
+    env::args().any(|argument| argument == name)
 }
 
 fn connect(command: &Command) -> Client {
-    let mut options = Options::from_env();
+    let mut options = Options::from_env().detect_proxies(command.detect_proxies);
     if let Some(timeout) = command.timeout_ms {
         options = options.timeout(Duration::from_millis(timeout));
     }
@@ -143,7 +154,7 @@ fn connect(command: &Command) -> Client {
 }
 
 fn options() -> Options {
-    let mut options = Options::from_env();
+    let mut options = Options::from_env().detect_proxies(has_argument("--detect-proxies"));
     // Unlike the other libraries, this one does not read the variable.
     if let Ok(timeout) = env::var("FENCEPOST_TIMEOUT") {
         options = options
@@ -180,6 +191,10 @@ fn print_heard(id: &str, event: Event) {
 
 async fn execute(client: Client, command: Command, ops: UnboundedReceiver<Command>) {
     let (Ok(event) | Err(event)) = match command.op.as_str() {
+        "close" => {
+            client.close().await;
+            Ok(json!({"event": "closed"}))
+        }
         "inspect" => inspect(&client, &command).await,
         "list" => list(&client, &command).await,
         "release_ticket" => release_ticket(&client, &command).await,
@@ -194,20 +209,26 @@ async fn execute(client: Client, command: Command, ops: UnboundedReceiver<Comman
 
 /// Returns the last event of the hold.
 async fn hold(client: &Client, command: &Command, ops: UnboundedReceiver<Command>) -> Outcome {
-    let ttl = Ttl::from_ms(command.ttl_ms).map_err(|error| invalid("ttl", error))?;
+    let ttl = parse_ttl("ttl", command.ttl_ms)?;
     refuse_missing_options(command)?;
     let wait = Duration::from_millis(command.wait_ms);
-    let minimum = command.at_least_ms.map(Ttl::from_ms).transpose();
-    let minimum = minimum.map_err(|error| invalid("at_least", error))?;
+    let minimum = parse_ttl("at_least", command.at_least_ms)?;
+    let maximum = command.at_most_ms.map(Duration::from_millis);
     let timeout = command.timeout_ms.map(Duration::from_millis);
     let owner = command.owner.as_deref().into_iter();
 
     // Each kind of hold has these methods, but no trait has them.
+    macro_rules! with_times {
+        ($hold:expr) => {{
+            let hold = ttl.into_iter().fold($hold, |hold, it| hold.ttl(it));
+            let hold = maximum.into_iter().fold(hold, |hold, it| hold.at_most(it));
+            timeout.into_iter().fold(hold, |hold, it| hold.timeout(it))
+        }};
+    }
     macro_rules! with_options {
         ($hold:expr) => {{
-            let mut hold = $hold.ttl(ttl);
+            let mut hold = with_times!($hold);
             hold = minimum.into_iter().fold(hold, |hold, it| hold.at_least(it));
-            hold = timeout.into_iter().fold(hold, |hold, it| hold.timeout(it));
             if command.keep_after_failure {
                 hold = hold.keep_after_failure();
             }
@@ -220,7 +241,7 @@ async fn hold(client: &Client, command: &Command, ops: UnboundedReceiver<Command
     macro_rules! start {
         ($hold:expr, $not_held:expr) => {
             if minimum.is_some() && !command.handle {
-                let (work, control) = Work::new(&command.id);
+                let (work, control) = Work::new(command);
                 let job = $hold.run(async |held| work.run(held.announce(), held.locks()).await);
                 let job = job.map(|result| end_of_job(result, $not_held));
                 control.follow(tokio::spawn(job), ops).await
@@ -232,7 +253,7 @@ async fn hold(client: &Client, command: &Command, ops: UnboundedReceiver<Command
         };
     }
     match command.op.as_str() {
-        "hold_many" => hold_handle(command, hold_many(client, command, ttl).boxed(), ops).await,
+        "hold_many" => hold_handle(command, hold_many(client, command).boxed(), ops).await,
         "resume" => start!(with_options!(client.resume(&command.ticket)), not_resumed),
         "hold_all" => {
             let resources = command.resources.iter().map(|resource| parse(resource));
@@ -240,9 +261,8 @@ async fn hold(client: &Client, command: &Command, ops: UnboundedReceiver<Command
             start!(owner.fold(hold, HoldAll::owner).wait(wait), not_held)
         }
         "hold_shared" => {
-            let hold = client.hold_shared(&parse(&command.resource)?);
-            let hold = timeout.into_iter().fold(hold, HoldShared::timeout);
-            let held = hold.ttl(ttl).wait(wait).into_future();
+            let hold = with_times!(client.hold_shared(&parse(&command.resource)?));
+            let held = hold.wait(wait).into_future();
             let held = held.map_ok(|lock| (lock.announce(), vec![lock]));
             hold_handle(command, held.map_err(lost_or_not_held).boxed(), ops).await
         }
@@ -326,22 +346,25 @@ struct Observer<'a> {
     losses: FuturesUnordered<BoxFuture<'static, LockLost>>,
     /// Whether the first loss stands for all.
     is_group: bool,
+    ignores_close: bool,
     notices: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
 impl<'a> Observer<'a> {
-    fn start(id: &'a str, announcement: Value, locks: &[HeldLock]) -> Self {
+    fn start(id: &'a str, ignores_close: bool, announcement: Value, locks: &[HeldLock]) -> Self {
         let is_group = announcement["event"] == "held_all";
         print(id, announcement);
         Self {
             id,
             losses: locks.iter().map(|lock| lock.lost().boxed()).collect(),
             is_group,
+            ignores_close,
             notices: FuturesUnordered::new(),
         }
     }
 
-    /// Answers the commands that only read, and returns the next other one.
+    /// Answers the commands that only borrow the locks, and returns the next other one. When the client closes, that is a
+    /// `release`.
     async fn next(
         &mut self,
         locks: &[HeldLock],
@@ -359,6 +382,9 @@ impl<'a> Observer<'a> {
                     if self.is_group {
                         self.losses.clear();
                     }
+                    if loss.reason() == LossReason::Closed && !self.ignores_close && self.losses.is_empty() {
+                        return Some(Command { op: "release".to_owned(), ..Command::default() });
+                    }
                     continue;
                 }
             };
@@ -370,14 +396,32 @@ impl<'a> Observer<'a> {
                     print(self.id, checked);
                 }
                 "running_out" => {
-                    let notice = Duration::from_millis(op.notice_ms);
-                    let each = locks.iter().map(|lock| Box::pin(lock.running_out(notice)));
-                    self.notices.push(select_all(each).map(drop).boxed());
-                    print(self.id, json!({"event": "watching"}));
+                    let (Ok(event) | Err(event)) = self.ask_for_notice(locks, op.notice_ms);
+                    print(self.id, event);
+                }
+                "move_at_most" => {
+                    let at_most = Duration::from_millis(op.at_most_ms.unwrap());
+                    let moved = locks.iter().try_for_each(|lock| lock.move_at_most(at_most));
+                    let lost = |loss: LockLost| lost_error(&loss, loss.is_temporary());
+                    print(
+                        self.id,
+                        moved.map_or_else(lost, |()| json!({"event": "moved"})),
+                    );
                 }
                 _ => return Some(op),
             }
         }
+    }
+
+    fn ask_for_notice(&mut self, locks: &[HeldLock], notice_ms: i64) -> Outcome {
+        let notice = u64::try_from(notice_ms).map_err(|error| invalid("notice", error))?;
+        let notice = Duration::from_millis(notice);
+        if locks.iter().any(|lock| notice > lock.notice_max()) {
+            return Err(invalid("notice", "a healthy lease would reach it"));
+        }
+        let each = locks.iter().map(|lock| Box::pin(lock.running_out(notice)));
+        self.notices.push(select_all(each).map(drop).boxed());
+        Ok(json!({"event": "watching"}))
     }
 }
 
@@ -391,7 +435,7 @@ async fn hold_handle(
         held = acquisition => held?,
         op = ops.recv() => return op.map(|_| cancelled()).ok_or_else(closed),
     };
-    let mut observer = Observer::start(&command.id, announcement, &locks);
+    let mut observer = Observer::start(&command.id, command.ignores_close, announcement, &locks);
     let mut has_ended = false;
     while let Some(op) = observer.next(&locks, &mut ops).await {
         match op.op.as_str() {
@@ -431,6 +475,7 @@ async fn hold_handle(
 /// The closure of a hold.
 struct Work {
     id: String,
+    ignores_close: bool,
     ops: UnboundedReceiver<Command>,
     /// Gets the end of the first lock, when the work starts.
     started: oneshot::Sender<BoxFuture<'static, LockLost>>,
@@ -446,21 +491,29 @@ struct Control {
 struct WorkFailed(Option<LockLost>);
 
 impl Work {
-    fn new(id: &str) -> (Self, Control) {
+    fn new(command: &Command) -> (Self, Control) {
         let ((sender, ops), (started, has_started)) =
             (mpsc::unbounded_channel(), oneshot::channel());
-        let id = id.to_owned();
+        let (id, ignores_close) = (command.id.clone(), command.ignores_close);
         let control = Control {
             ops: sender,
             started: has_started,
         };
-        (Self { id, ops, started }, control)
+        (
+            Self {
+                id,
+                ignores_close,
+                ops,
+                started,
+            },
+            control,
+        )
     }
 
     /// The library drops the work at a loss, but the suite needs work that is slow to stop. So this does not yield.
     async fn run(mut self, announcement: Value, locks: &[HeldLock]) -> Result<(), WorkFailed> {
         let _ = self.started.send(locks[0].lost().boxed());
-        let mut observer = Observer::start(&self.id, announcement, locks);
+        let mut observer = Observer::start(&self.id, self.ignores_close, announcement, locks);
         let mut next = || Handle::current().block_on(observer.next(locks, &mut self.ops));
         while let Some(op) = block_in_place(&mut next) {
             match op.op.as_str() {
@@ -543,6 +596,8 @@ fn name_of(reason: LossReason) -> &'static str {
         LossReason::Ended(how) => how.as_str(),
         LossReason::Unknown => "unknown",
         LossReason::Released => "released",
+        LossReason::MaximumHold => "maximum_hold",
+        LossReason::Closed => "closed",
         _ => "failed",
     }
 }
@@ -568,11 +623,8 @@ fn refuse_missing_options(command: &Command) -> Outcome<()> {
     }
 }
 
-async fn hold_many(
-    client: &Client,
-    command: &Command,
-    ttl: Ttl,
-) -> Outcome<(Value, Vec<HeldLock>)> {
+async fn hold_many(client: &Client, command: &Command) -> Outcome<(Value, Vec<HeldLock>)> {
+    let ttl = parse_ttl("ttl", command.ttl_ms)?.unwrap_or_default();
     let holds = stream::iter(0..command.count).map(|number| async move {
         let resource = parse(&format!("{}{number}", command.prefix))?;
         client.hold(&resource).ttl(ttl).await.map_err(not_held)
@@ -593,9 +645,7 @@ async fn detach(lock: &mut HeldLock, keep_ms: u64) -> Outcome {
     match lock.detach(keep).await {
         Ok(ticket) => Ok(json!({"event": "detached", "ticket": ticket})),
         Err(DetachError::Failed(error)) => Err(failed(error)),
-        Err(lost) => Err(
-            json!({"event": "error", "kind": "lost", "temporary": lost.is_temporary(), "message": lost.to_string()}),
-        ),
+        Err(lost) => Err(lost_error(&lost, lost.is_temporary())),
     }
 }
 
@@ -695,6 +745,11 @@ fn parse(resource: &str) -> Outcome<ResourceName> {
     ResourceName::new(resource).map_err(|error| invalid("resource", error))
 }
 
+fn parse_ttl(field: &str, ms: Option<u64>) -> Outcome<Option<Ttl>> {
+    let ttl = ms.map(Ttl::from_ms).transpose();
+    ttl.map_err(|error| invalid(field, error))
+}
+
 fn not_held(error: HoldError) -> Value {
     match error {
         HoldError::Failed(error) => failed(error),
@@ -712,11 +767,13 @@ fn outage(error: &HoldError) -> Value {
 /// The library reports a loss during the wait for a shared lock as a grant that has ended.
 fn lost_or_not_held(error: HoldError) -> Value {
     match error {
-        HoldError::Ended { .. } => {
-            json!({"event": "error", "kind": "lost", "temporary": error.is_temporary(), "message": error.to_string()})
-        }
+        HoldError::Ended { .. } => lost_error(&error, error.is_temporary()),
         _ => not_held(error),
     }
+}
+
+fn lost_error(error: &impl Display, is_temporary: bool) -> Value {
+    json!({"event": "error", "kind": "lost", "temporary": is_temporary, "message": error.to_string()})
 }
 
 fn not_resumed(error: ResumeError) -> Value {
@@ -731,14 +788,13 @@ fn not_resumed(error: ResumeError) -> Value {
 }
 
 fn failed(error: Error) -> Value {
-    let code = match error.kind() {
+    let (kind, code) = match error.kind() {
         ErrorKind::Invalid { field, .. } => return invalid(field, &error),
-        ErrorKind::Denied => Some(PERMISSION_DENIED),
-        ErrorKind::Exhausted => Some(RESOURCE_EXHAUSTED),
-        _ => error.is_unsupported().then_some(UNIMPLEMENTED),
+        ErrorKind::Closed => ("closed", None),
+        _ => ("failed", error.grpc_code()),
     };
     let (effect, temporary) = (error.can_have_had_effect(), error.is_temporary());
-    json!({"event": "error", "kind": "failed", "code": code, "effect": effect, "temporary": temporary, "message": error.to_string()})
+    json!({"event": "error", "kind": kind, "code": code, "effect": effect, "temporary": temporary, "message": error.to_string()})
 }
 
 fn invalid(field: &str, error: impl Display) -> Value {
@@ -746,5 +802,5 @@ fn invalid(field: &str, error: impl Display) -> Value {
 }
 
 fn closed() -> Value {
-    json!({"event": "error", "kind": "closed", "temporary": false, "message": "the client is closed"})
+    json!({"event": "error", "kind": "closed", "temporary": false, "message": "the input has ended"})
 }

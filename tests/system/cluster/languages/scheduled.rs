@@ -20,13 +20,11 @@ pub(super) const HOUR_MS: u64 = 3_600_000;
 
 pub(super) async fn scheduled_jobs(language: Language) {
     let fixture = &Fixture::with_nodes(language, 1).await;
-    if language.has_maximum_hold() {
-        tokio::join!(
-            maximum(fixture),
-            the_maximum_lowers_the_default_ttl(fixture),
-            a_lowered_ttl_is_renewed(fixture)
-        );
-    }
+    tokio::join!(
+        maximum(fixture),
+        the_maximum_lowers_the_default_ttl(fixture),
+        a_lowered_ttl_is_renewed(fixture)
+    );
     the_lease_covers_the_minimum_from_the_start(fixture).await;
     minimum::without_a_network(fixture, language).await;
 }

@@ -20,12 +20,8 @@ pub(super) const NOTICE: Duration = Duration::from_secs(2);
 pub(super) async fn time_to_stop(language: Language) {
     let (fixture, proxy) = Fixture::with_proxy(language).await;
     without_a_network(&fixture).await;
-    if language.has_maximum_hold() {
-        with_a_maximum(&fixture.driver).await;
-    }
-    if language.limits_notices() {
-        a_notice_that_would_always_come_is_refused(&fixture.driver).await;
-    }
+    with_a_maximum(&fixture.driver).await;
+    a_notice_that_would_always_come_is_refused(&fixture.driver).await;
     the_notice_precedes_the_next_grant(&fixture, &proxy).await;
     a_notice_is_no_loss(&fixture, &proxy).await;
 }

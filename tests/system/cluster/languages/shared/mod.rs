@@ -34,11 +34,7 @@ pub(super) async fn shared_locks(language: Language) {
     tokio::join!(
         start::the_minimum_begins_with_the_work(fixture),
         a_guard_refuses_only_stale_holders(fixture),
-        async {
-            if language.has_maximum_hold() {
-                on_both_sides(|side| start::the_maximum_begins_with_the_work(fixture, side)).await;
-            }
-        },
+        on_both_sides(|side| start::the_maximum_begins_with_the_work(fixture, side)),
     );
     ending::paused_callers_start_again(fixture).await;
     crowds::the_last_free_slot_is_found(fixture).await;
