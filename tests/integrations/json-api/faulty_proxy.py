@@ -41,7 +41,7 @@ class Handler(BaseHTTPRequestHandler):
         calls_by_path[self.path] += 1
         if FAULT == "wrong" and attempt < len(WRONG_RESPONSES):
             status, body = WRONG_RESPONSES[attempt]
-        elif FAULT == self.path.replace("/v1/", "foreign-"):
+        elif self.path.replace("/v1/", "foreign-") == FAULT:
             status, body = self.forward(json.dumps(fields | {"cluster_id": "1" * 32}).encode())
         else:
             status, body = self.forward(request)
