@@ -7,6 +7,7 @@
 
 mod driver;
 mod load;
+mod names;
 mod nodes;
 mod protobuf;
 mod rules;
@@ -68,8 +69,11 @@ async fn run_cases(language: Language) {
         failures
     });
     let failures: usize = join_all(workers).await.into_iter().sum();
-    println!("{language}: {failures} of {count} cases have failed");
-    assert_eq!(failures, 0);
+    assert!(
+        failures == 0,
+        "{language}: {failures} of {count} cases have failed"
+    );
+    let _ = writeln!(io::stderr(), "{language}: all {count} cases have passed");
 }
 
 /// Uses the `idle` driver or a new one, and puts it back if the case passes.

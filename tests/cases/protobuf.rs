@@ -27,6 +27,16 @@ pub(crate) fn is_method(name: &str) -> bool {
     MESSAGES.contains_key(format!("{name}Request").as_str())
 }
 
+/// Returns whether `path` leads from `message` through its nested messages to a field.
+pub(crate) fn has_path(message: &str, path: &[&str]) -> bool {
+    let Some((name, rest)) = path.split_first() else {
+        return true;
+    };
+    let fields = MESSAGES.get(message).map_or(&[][..], |it| &it.field);
+    let field = fields.iter().find(|it| it.name() == *name);
+    field.is_some_and(|field| has_path(type_name(field), rest))
+}
+
 fn type_name(field: &FieldDescriptorProto) -> &str {
     field.type_name().rsplit('.').next().unwrap_or_default()
 }

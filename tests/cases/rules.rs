@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use crate::script;
 
-const SPECIFICATION: &str = "clients/SPECIFICATION.md";
+pub(crate) const SPECIFICATION: &str = "clients/SPECIFICATION.md";
 const OTHER_TESTS: &str = "tests/cases/other-tests.toml";
 const CONFORMANCE: &str = "tests/system/cluster/languages";
 
@@ -15,7 +15,7 @@ const REFERRERS: [&str; 3] = [
     "src/server/waits/timing.rs",
 ];
 
-fn read(path: &str) -> String {
+pub(crate) fn read(path: &str) -> String {
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path));
     text.unwrap_or_else(|error| panic!("{path}: {error}"))
 }

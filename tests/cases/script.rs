@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use crate::{driver::LANGUAGES, protobuf, term::Term};
+use crate::{driver::LANGUAGES, names, protobuf, term::Term};
 
 const FOLDER: &str = "tests/cases/scripts";
 
@@ -220,7 +220,7 @@ fn languages(names: &str) -> Result<Vec<&'static str>, String> {
     Ok(LANGUAGES.into_iter().filter(is_meant).collect())
 }
 
-fn parse_step(text: &str) -> Result<Step, String> {
+pub(crate) fn parse_step(text: &str) -> Result<Step, String> {
     let (left, right) = text.split_once(" -> ").unwrap_or((text, ""));
     let answer = || match right.trim() {
         "silence" => Ok(Answer::Silence),
@@ -233,10 +233,10 @@ fn parse_step(text: &str) -> Result<Step, String> {
             "is cancelled" => Step::Cancelled(name.to_owned()),
             _ => Step::Keep(name.to_owned(), call(rest)?),
         },
-        ("connect", _) => Step::Connect(Term::fields(rest)?),
-        (">", _) => Step::Send(message(rest)?),
-        ("<", _) => Step::Expect(message(rest)?),
-        ("poll", _) => Step::Poll(message(rest)?, message(right)?),
+        ("connect", _) => Step::Connect(for_driver(left)?.fields),
+        (">", _) => Step::Send(for_driver(rest)?),
+        ("<", _) => Step::Expect(for_driver(rest)?),
+        ("poll", _) => Step::Poll(for_driver(rest)?, for_driver(right)?),
         ("always", _) => Step::Always(call(rest)?, answer()?),
         ("no", _) => {
             let method = rest.strip_prefix("longer ");
@@ -262,16 +262,23 @@ fn message(text: &str) -> Result<Message, String> {
     Ok(Message { name, fields })
 }
 
+/// Parses a command or an event.
+fn for_driver(text: &str) -> Result<Message, String> {
+    let message = message(text)?;
+    names::check_for_driver(first_word(text).0, &message)?;
+    Ok(message)
+}
+
 fn call(text: &str) -> Result<Message, String> {
+    let (methods, _) = first_word(text);
+    let is_method = |name| name == "log" || protobuf::is_method(name);
+    if methods != "*" && !methods.split('|').all(is_method) {
+        return Err(format!("`{methods}` is no step, and no method"));
+    }
     let mut message = message(text)?;
-    let (names, _) = first_word(text);
-    if names == "*" {
+    names::check_call(methods, &message)?;
+    if methods == "*" {
         message.name = Term::Not(Term::Scalar("log".into()).into());
-    } else if !names
-        .split('|')
-        .all(|name| name == "log" || protobuf::is_method(name))
-    {
-        return Err(format!("`{names}` is no step, and no method"));
     }
     Ok(message)
 }

@@ -66,6 +66,24 @@ impl Term {
         }
     }
 
+    /// Returns the names of all fields, also of nested ones, as paths with dots.
+    pub(crate) fn paths(&self) -> Vec<String> {
+        let of_field = |(name, term): &(String, Self)| {
+            let nested = term
+                .paths()
+                .into_iter()
+                .map(|path| format!("{name}.{path}"));
+            nested.chain([name.clone()]).collect::<Vec<_>>()
+        };
+        match self {
+            Self::Fields(fields) => fields.iter().flat_map(of_field).collect(),
+            Self::List(terms) => terms.iter().flat_map(Self::paths).collect(),
+            Self::Contains(term) | Self::Not(term) => term.paths(),
+            Self::Either(a, b) => [a.paths(), b.paths()].concat(),
+            Self::Scalar(_) | Self::Variable(_) | Self::Range(..) => Vec::new(),
+        }
+    }
+
     /// For a pattern without variables.
     pub(crate) fn accepts(&self, value: impl Into<Value>) -> bool {
         let value = value.into();
