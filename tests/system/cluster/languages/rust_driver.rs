@@ -207,27 +207,34 @@ async fn execute(client: Client, command: Command, ops: UnboundedReceiver<Comman
     print(&command.id, event);
 }
 
+/// Sets the times of a command. Each kind of hold has these methods, but no trait has them.
+macro_rules! with_times {
+    ($hold:expr, $command:expr) => {{
+        let mut hold = $hold;
+        if let Some(ttl) = parse_ttl("ttl", $command.ttl_ms)? {
+            hold = hold.ttl(ttl);
+        }
+        if let Some(ms) = $command.at_most_ms {
+            hold = hold.at_most(Duration::from_millis(ms));
+        }
+        if let Some(ms) = $command.timeout_ms {
+            hold = hold.timeout(Duration::from_millis(ms));
+        }
+        hold
+    }};
+}
+
 /// Returns the last event of the hold.
 async fn hold(client: &Client, command: &Command, ops: UnboundedReceiver<Command>) -> Outcome {
-    let ttl = parse_ttl("ttl", command.ttl_ms)?;
     refuse_missing_options(command)?;
     let wait = Duration::from_millis(command.wait_ms);
     let minimum = parse_ttl("at_least", command.at_least_ms)?;
-    let maximum = command.at_most_ms.map(Duration::from_millis);
-    let timeout = command.timeout_ms.map(Duration::from_millis);
     let owner = command.owner.as_deref().into_iter();
 
-    // Each kind of hold has these methods, but no trait has them.
-    macro_rules! with_times {
-        ($hold:expr) => {{
-            let hold = ttl.into_iter().fold($hold, |hold, it| hold.ttl(it));
-            let hold = maximum.into_iter().fold(hold, |hold, it| hold.at_most(it));
-            timeout.into_iter().fold(hold, |hold, it| hold.timeout(it))
-        }};
-    }
+    // Each kind of hold that can have a minimum has these methods.
     macro_rules! with_options {
         ($hold:expr) => {{
-            let mut hold = with_times!($hold);
+            let mut hold = with_times!($hold, command);
             hold = minimum.into_iter().fold(hold, |hold, it| hold.at_least(it));
             if command.keep_after_failure {
                 hold = hold.keep_after_failure();
@@ -261,7 +268,7 @@ async fn hold(client: &Client, command: &Command, ops: UnboundedReceiver<Command
             start!(owner.fold(hold, HoldAll::owner).wait(wait), not_held)
         }
         "hold_shared" => {
-            let hold = with_times!(client.hold_shared(&parse(&command.resource)?));
+            let hold = with_times!(client.hold_shared(&parse(&command.resource)?), command);
             let held = hold.wait(wait).into_future();
             let held = held.map_ok(|lock| (lock.announce(), vec![lock]));
             hold_handle(command, held.map_err(lost_or_not_held).boxed(), ops).await
