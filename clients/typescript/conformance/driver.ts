@@ -14,6 +14,8 @@ import type { Event, ExclusiveLease, Lease, LeaseGroup, LeaseHandle, Listener } 
 import type { Fence } from "fencepost/guard";
 import { MemoryCluster } from "fencepost/testing";
 
+import { injectFault } from "./wrong.js";
+
 /** Each operation has only some of these fields. */
 interface Command {
   op: string;
@@ -49,6 +51,9 @@ interface Command {
 
 const HOLDS = ["hold", "hold_slot", "hold_all", "hold_shared", "hold_exclusive"];
 const WORK_FAILED = new Error("the work fails on purpose");
+
+const fault = process.argv.find((argument) => argument.startsWith("--wrong="));
+if (fault) injectFault(fault.slice("--wrong=".length));
 
 const memory = process.argv.includes("--memory") ? MemoryCluster.isolated() : undefined;
 const listener = chooseListener();

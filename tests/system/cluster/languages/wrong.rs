@@ -1,4 +1,4 @@
-//! Deliberately wrong clients fail the step for their mistake. The Python driver patches its library to make them.
+//! Deliberately wrong clients fail the step for their mistake. The TypeScript driver patches its library to make them.
 
 use std::panic::AssertUnwindSafe;
 
@@ -10,7 +10,7 @@ use super::{
     failover::{self, Fault},
     fixture::Fixture,
     hand_over,
-    language::PYTHON,
+    language::TYPESCRIPT,
     loss,
     shared::{self, Caller, SIDES, Side},
     trials::TRIALS,
@@ -31,7 +31,7 @@ async fn assert_fails(reason: &str, mut step: impl AsyncFnMut()) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_lease_counted_from_the_response_fails() {
     let (fixture, proxy) =
-        Fixture::with_proxy(PYTHON.with_argument("--wrong=lease-from-response")).await;
+        Fixture::with_proxy(TYPESCRIPT.with_argument("--wrong=lease-from-response")).await;
     assert_fails("after the next grant", async || {
         loss::delayed_responses_extend_no_lease(&fixture, &proxy).await;
     })
@@ -41,7 +41,7 @@ async fn a_lease_counted_from_the_response_fails() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_grant_from_the_queue_counted_from_the_response_fails() {
     let (fixture, proxy) =
-        Fixture::with_proxy(PYTHON.with_argument("--wrong=lease-from-response")).await;
+        Fixture::with_proxy(TYPESCRIPT.with_argument("--wrong=lease-from-response")).await;
     assert_fails("a TTL after the first attempt", async || {
         hand_over::a_prompt_grant_counts_from_the_first_attempt(&fixture, &proxy).await;
     })
@@ -51,7 +51,7 @@ async fn a_grant_from_the_queue_counted_from_the_response_fails() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_claim_counted_from_the_response_fails() {
     let (fixture, proxy) =
-        Fixture::with_proxy(PYTHON.with_argument("--wrong=lease-from-response")).await;
+        Fixture::with_proxy(TYPESCRIPT.with_argument("--wrong=lease-from-response")).await;
     assert_fails("counts from the response", async || {
         loss::a_delayed_claim_extends_no_lease(&fixture, &proxy).await;
     })
@@ -60,7 +60,7 @@ async fn a_claim_counted_from_the_response_fails() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_waiter_without_a_probe_fails() {
-    let mut fixture = Fixture::with_nodes(PYTHON.with_argument("--wrong=no-probe"), 3).await;
+    let mut fixture = Fixture::with_nodes(TYPESCRIPT.with_argument("--wrong=no-probe"), 3).await;
     assert_fails("lost its position (detached)", async || {
         failover::a_waiter_and_a_holder_survive(&mut fixture, Fault::FrozenFollower).await;
     })
@@ -69,7 +69,7 @@ async fn a_waiter_without_a_probe_fails() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_token_as_a_float_fails() {
-    let fixture = Fixture::with_large_tokens(PYTHON.with_argument("--wrong=float-token")).await;
+    let fixture = Fixture::with_large_tokens(TYPESCRIPT.with_argument("--wrong=float-token")).await;
     assert_fails("the token is not exact", async || {
         basics::tokens_are_exact(&fixture).await
     })
@@ -79,7 +79,7 @@ async fn a_token_as_a_float_fails() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_shared_lock_that_reads_before_its_grant_fails() {
     let (fixture, proxy) =
-        Fixture::with_single_calls(PYTHON.with_argument("--wrong=read-before-acquire")).await;
+        Fixture::with_single_calls(TYPESCRIPT.with_argument("--wrong=read-before-acquire")).await;
     for side in SIDES {
         assert_fails("works beside an earlier holder", async || {
             shared::a_grant_just_before_is_seen(&fixture, proxy.calls(), side).await;
@@ -91,7 +91,7 @@ async fn a_shared_lock_that_reads_before_its_grant_fails() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_shared_lock_that_waits_for_higher_tokens_fails() {
     let (fixture, proxy) =
-        Fixture::with_single_calls(PYTHON.with_argument("--wrong=wait-for-higher")).await;
+        Fixture::with_single_calls(TYPESCRIPT.with_argument("--wrong=wait-for-higher")).await;
     for side in SIDES {
         assert_fails("waits for a higher token", async || {
             shared::a_grant_just_after_is_ignored(&fixture, proxy.calls(), side).await;
@@ -102,7 +102,8 @@ async fn a_shared_lock_that_waits_for_higher_tokens_fails() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_exclusive_fence_without_the_shared_marks_fails() {
-    let fixture = Fixture::with_nodes(PYTHON.with_argument("--wrong=only-exclusive-mark"), 1).await;
+    let fixture =
+        Fixture::with_nodes(TYPESCRIPT.with_argument("--wrong=only-exclusive-mark"), 1).await;
     assert_fails("a stale shared holder is admitted", async || {
         shared::a_guard_refuses_only_stale_holders(&fixture).await;
     })
@@ -111,7 +112,7 @@ async fn an_exclusive_fence_without_the_shared_marks_fails() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn one_mark_for_all_shared_holders_fails() {
-    let fixture = Fixture::with_nodes(PYTHON.with_argument("--wrong=one-shared-mark"), 1).await;
+    let fixture = Fixture::with_nodes(TYPESCRIPT.with_argument("--wrong=one-shared-mark"), 1).await;
     assert_fails("a live shared holder is refused", async || {
         shared::a_guard_refuses_only_stale_holders(&fixture).await;
     })
@@ -121,7 +122,7 @@ async fn one_mark_for_all_shared_holders_fails() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_ticket_of_a_shared_lease_fails() {
     let fixture @ Fixture { driver, .. } =
-        &Fixture::with_nodes(PYTHON.with_argument("--wrong=resume-shared"), 1).await;
+        &Fixture::with_nodes(TYPESCRIPT.with_argument("--wrong=resume-shared"), 1).await;
     assert_fails("a ticket would break the order", async || {
         shared::a_holder_cannot_detach(fixture, Side::Shared).await;
     })
