@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    io,
+    fmt, io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -31,16 +31,46 @@ pub struct TlsFiles {
     /// How often the files are compared with those in use. Changed files are used once two comparisons have
     /// found the same contents, so that half of a change is never used.
     pub check_interval: Duration,
+    preloaded: Option<Preloaded>,
+}
+
+/// The result of [`TlsFiles::preload`].
+#[derive(Clone, PartialEq, Eq)]
+struct Preloaded(Contents, Pipes);
+
+impl fmt::Debug for Preloaded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Preloaded").finish_non_exhaustive()
+    }
 }
 
 /// A file cannot be used. The message says which one, why, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct TlsError(String);
+#[error("{message}")]
+pub struct TlsError {
+    message: String,
+    file: Option<PathBuf>,
+}
 
 impl TlsError {
     pub(crate) fn new(message: impl AsRef<str>) -> Self {
-        Self(secrets::hide(message.as_ref()))
+        Self {
+            message: secrets::hide(message.as_ref()),
+            file: None,
+        }
+    }
+
+    fn about(file: &Path, message: String) -> Self {
+        Self {
+            file: Some(file.to_owned()),
+            ..Self::new(message)
+        }
+    }
+
+    /// Returns whether the error is about this file.
+    #[must_use]
+    pub fn is_about(&self, file: &Path) -> bool {
+        self.file.as_deref() == Some(file)
     }
 }
 
@@ -75,6 +105,7 @@ impl TlsFiles {
             ca: ca.into(),
             certificate: None,
             check_interval: CHECK_INTERVAL,
+            preloaded: None,
         }
     }
 
@@ -85,12 +116,30 @@ impl TlsFiles {
         self
     }
 
+    /// Reads and checks the files now. Whatever is opened with the result starts with these contents if the files cannot be
+    /// used at that time: a pipe is empty by then, and a forked child may have given up its privileges.
+    ///
+    /// # Errors
+    ///
+    /// Which file cannot be used, and why.
+    pub fn preload(mut self) -> Result<Self, TlsError> {
+        let (contents, pipes) = self.read_first()?;
+        self.parse(&contents)?;
+        self.preloaded = Some(Preloaded(contents, pipes));
+        Ok(self)
+    }
+
     pub(crate) fn read(&self) -> Result<Contents, TlsError> {
         self.read_with(read)
     }
 
     /// Like [`Self::read`], and also returns what can be read only once.
     pub(crate) fn read_first(&self) -> Result<(Contents, Pipes), TlsError> {
+        if let Some(Preloaded(earlier, pipes)) = &self.preloaded {
+            let current = self.read_again(pipes).ok();
+            let usable = current.filter(|contents| self.parse(contents).is_ok());
+            return Ok((usable.unwrap_or_else(|| earlier.clone()), pipes.clone()));
+        }
         let mut pipes = Pipes::new();
         let contents = self.read_with(|path| {
             let bytes = read(path)?;
@@ -164,7 +213,7 @@ fn parse_own(
 }
 
 fn unusable(path: &Path, why: &str) -> TlsError {
-    TlsError::new(format!("cannot use {}: {why}", path.display()))
+    TlsError::about(path, format!("cannot use {}: {why}", path.display()))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
@@ -177,5 +226,5 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> TlsError {
-    TlsError::new(format!("cannot read {}: {error}", path.display()))
+    TlsError::about(path, format!("cannot read {}: {error}", path.display()))
 }

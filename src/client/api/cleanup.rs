@@ -75,7 +75,10 @@ impl Client {
     }
 
     /// Waits until the pending releases of the resources that `matches` accepts have ended. Fails after the timeout.
-    pub(crate) async fn finish_releases(
+    ///
+    /// It is public for Python, whose cancelled holds wait for their cleanup, and is not a stable interface.
+    #[doc(hidden)]
+    pub async fn finish_releases(
         &self,
         matches: impl Fn(&ResourceName) -> bool,
     ) -> Result<(), Error> {

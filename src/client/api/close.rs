@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::time::Duration;
 
+use fencepost_core::token::Token;
 use tracing::warn;
 
 use super::Client;
@@ -32,15 +33,22 @@ impl Client {
     /// # }
     /// ```
     pub async fn close(&self) {
+        self.close_except(|_| false).await;
+    }
+
+    /// As [`close`](Self::close), but does not wait for the locks that `is_spared` accepts, and keeps renewing them. This is
+    /// for Python, whose blocks can close their own client, and is not a stable interface.
+    #[doc(hidden)]
+    pub async fn close_except(&self, is_spared: impl Fn(Token) -> bool) {
         self.state.closing.begin();
         self.renewer.state().schedule.ask_to_stop(self.now());
         let stopped = async {
-            while !self.renewer.is_idle() {
+            while !self.renewer.is_idle(&is_spared) {
                 tokio::time::sleep(WORK_CHECK_INTERVAL).await;
             }
         };
         if tokio::time::timeout(self.timeout, stopped).await.is_err() {
-            for resource in self.renewer.let_all_expire() {
+            for resource in self.renewer.let_expire(&is_spared) {
                 let line = |resource: &str| {
                     warn!(%resource, "the client is closed while work still runs under this lock, which stays until its lease expires");
                 };

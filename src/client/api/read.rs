@@ -10,6 +10,10 @@ use crate::base::error::Error;
 use crate::base::outcome::{Inspection, LiveGrant};
 use crate::transport::method::{Inspect, List};
 
+/// A node weighs a list by the size that it asks for, and most lists are short.
+const FIRST_PAGE_SIZE: u32 = 100;
+const FURTHER_PAGE_SIZE: u32 = 1_000;
+
 /// One page of a list of grants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page {
@@ -90,6 +94,16 @@ impl Client {
     ) -> Result<Page, Error> {
         let listed = self.list_with_cursor(prefix, page_size, page_token, None);
         listed.await.map(|(page, _)| page)
+    }
+
+    /// As [`list`](Self::list), with a small first page and large further ones.
+    ///
+    /// # Errors
+    ///
+    /// A failed call had no effect.
+    pub async fn list_page(&self, prefix: &str, page_token: Option<&str>) -> Result<Page, Error> {
+        let size = page_token.map_or(FIRST_PAGE_SIZE, |_| FURTHER_PAGE_SIZE);
+        self.list(prefix, size, page_token).await
     }
 
     /// Also returns a position, and takes `after_token`, like [`grant_with_cursor`](Self::grant_with_cursor).

@@ -33,6 +33,24 @@ pub struct Options {
     pub(crate) access_token: Option<PathBuf>,
     #[cfg(feature = "tls")]
     pub(crate) tls_check_interval: Option<Duration>,
+    #[cfg(feature = "tls")]
+    pub(crate) preloaded: Option<PreloadedCredentials>,
+}
+
+/// What `Options::preload_credentials` has read.
+#[cfg(feature = "tls")]
+#[derive(Clone)]
+pub(crate) struct PreloadedCredentials {
+    pub(crate) tls: fencepost_tls::TlsFiles,
+    pub(crate) access_token: Option<String>,
+}
+
+#[cfg(feature = "tls")]
+impl std::fmt::Debug for PreloadedCredentials {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PreloadedCredentials")
+            .finish_non_exhaustive()
+    }
 }
 
 /// Why a client cannot be created.
@@ -96,6 +114,8 @@ impl Default for Options {
             access_token: None,
             #[cfg(feature = "tls")]
             tls_check_interval: None,
+            #[cfg(feature = "tls")]
+            preloaded: None,
         }
     }
 }

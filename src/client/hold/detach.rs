@@ -127,7 +127,9 @@ impl HeldLock {
         runtime
     }
 
-    fn check_detachable(&self) -> Result<(), Error> {
+    /// Fails if [`detach`](Self::detach) would refuse this lock. This is for Python, and is not a stable interface.
+    #[doc(hidden)]
+    pub fn check_detachable(&self) -> Result<(), Error> {
         if let Some(why) = self.why_not_detachable {
             return Err(Error::invalid("detach", "lease", why.to_owned()));
         }

@@ -336,6 +336,20 @@ impl HeldLocks {
         Self { locks }
     }
 
+    /// Counts the minimum and the maximum hold from now. This is for Python, which may start the work later, and is not a
+    /// stable interface.
+    #[doc(hidden)]
+    pub fn restart_work(&mut self) {
+        self.locks.iter_mut().for_each(HeldLock::restart_work);
+    }
+
+    /// Ends the minimum hold, also with `keep_after_failure`. This is for Python, which may never start the work, and is not
+    /// a stable interface.
+    #[doc(hidden)]
+    pub fn cancel_work(&self) {
+        self.locks.iter().for_each(HeldLock::cancel_work);
+    }
+
     /// Checks the clock: returns an error if any lock is lost.
     ///
     /// # Errors

@@ -44,7 +44,8 @@ pub struct HeldLock {
     pub(super) ownership: Ownership,
     /// Set if it comes from a hold of several resources or of a shared lock.
     pub(super) why_not_detachable: Option<&'static str>,
-    has_minimum: bool,
+    /// The default until the work starts.
+    limits: HoldLimits,
 }
 
 /// Whether the handle still has to release its grant.
@@ -67,19 +68,37 @@ impl HeldLock {
             id,
             ownership: Ownership::Held,
             why_not_detachable: None,
-            has_minimum: false,
+            limits: HoldLimits::default(),
         }
     }
 
     /// The work starts now, and with it the minimum and the maximum hold.
     pub(super) fn start_work(&mut self, limits: HoldLimits) {
-        self.has_minimum = limits.at_least.is_some();
+        self.limits = limits;
         let holds = &self.client.state.cleanup.minimum_holds;
         holds.insert(self.client.now(), self.token().value(), limits);
         if let Some(at_most) = limits.at_most {
             // A lock that is lost already needs no maximum.
             let _ = self.move_at_most(at_most);
         }
+    }
+
+    /// Counts the minimum and the maximum hold from now, because the work starts later than the hold has returned.
+    pub(super) fn restart_work(&mut self) {
+        let has_limit = self.has_minimum() || self.limits.at_most.is_some();
+        if has_limit && self.check().is_ok() {
+            self.start_work(self.limits);
+        }
+    }
+
+    /// Ends the minimum hold, whatever its options are, because the work never starts.
+    pub(super) fn cancel_work(&self) {
+        let holds = &self.client.state.cleanup.minimum_holds;
+        holds.remove(self.token().value());
+    }
+
+    fn has_minimum(&self) -> bool {
+        self.limits.at_least.is_some()
     }
 
     /// Moves the [maximum hold](super::Hold::at_most) to `at_most` from now, also if there was none. Call it after each step
@@ -120,7 +139,7 @@ impl HeldLock {
     /// As [`mark_failed`](Self::mark_failed). Returns whether the minimum hold has applied until now.
     pub(super) fn end_minimum(&self) -> bool {
         let holds = &self.client.state.cleanup.minimum_holds;
-        self.has_minimum && holds.end_after_failure(self.token().value())
+        self.has_minimum() && holds.end_after_failure(self.token().value())
     }
 
     /// The fencing token. It never changes, even after the lock is lost.
@@ -183,6 +202,18 @@ impl HeldLock {
         let now = self.client.now();
         let safe_until = self.lease.state(now).held_until();
         safe_until.map_or(Duration::ZERO, |until| until.since(now))
+    }
+
+    /// How long it takes until the lock is [lost](Self::lost), unless it is renewed. That is up to 100 ms less than
+    /// [`remaining`](Self::remaining).
+    #[must_use]
+    pub fn until_lost(&self) -> Duration {
+        let now = self.client.now();
+        let state = self.lease.state(now);
+        match state.lost() {
+            Some(_) => Duration::ZERO,
+            None => state.ends_at().since(now),
+        }
     }
 
     /// Checks the clock: returns an error if the lock is lost.
@@ -434,7 +465,7 @@ impl Drop for HeldLock {
                 | LossReason::Ended(EndedHow::Revoked),
             ) => true,
             // The background task has released it, but may have kept its minimum hold.
-            Some(LossReason::NotRenewed | LossReason::MaximumHold) => self.has_minimum,
+            Some(LossReason::NotRenewed | LossReason::MaximumHold) => self.has_minimum(),
             _ => false,
         };
         if was_kept || may_be_live {

@@ -163,8 +163,8 @@ impl Hold {
         self
     }
 
-    /// Loses the lock this time after the hold returns, so that a job that hangs does not keep it. It must be at least
-    /// 100 ms, and not below the [minimum](Self::at_least). [`HeldLock::move_at_most`] moves it.
+    /// Limits how long the lock is held, counted from when the hold returns, so that a job that hangs does not keep it. It must
+    /// be at least 100 ms, and not below the [minimum](Self::at_least). [`HeldLock::move_at_most`] moves it.
     ///
     /// **The client releases the lock 100 ms after the loss, even if the work still runs.** Without a [TTL](Self::ttl), a
     /// maximum below 30 s also becomes the TTL, but at least 2 s.

@@ -41,9 +41,10 @@ impl<'a> PendingHold<'a> {
         match result {
             Ok(lock) => self.acquired(lock),
             Err(HoldError::Failed(error)) => self.failed(error),
-            Err(loss @ HoldError::Ended { .. }) => {
-                self.not_acquired(Other, |event| event.because(loss))
-            }
+            Err(HoldError::Ended { resource, grant }) => self.not_acquired(Other, |event| {
+                let (resource, grant) = (resource.clone(), *grant);
+                event.because(HoldError::Ended { resource, grant })
+            }),
             Err(HoldError::LeftQueue {
                 how: LeftHow::Withdrawn | LeftHow::Superseded,
                 ..
@@ -63,14 +64,14 @@ impl<'a> PendingHold<'a> {
         match error.kind() {
             ErrorKind::Invalid { .. } => self.events = None,
             ErrorKind::Unavailable | ErrorKind::UnknownOutcome => {
-                self.not_acquired(Unavailable, |event| event.failed(error));
+                self.not_acquired(Unavailable, |event| event.because(error.clone()));
             }
-            _ => self.not_acquired(Other, |event| event.failed(error)),
+            _ => self.not_acquired(Other, |event| event.because(error.clone())),
         }
     }
 
     pub(super) fn refused(mut self, refusal: &TicketRefused) {
-        self.not_acquired(Other, |event| event.because(refusal));
+        self.not_acquired(Other, |event| event.because(refusal.clone()));
     }
 
     /// Reports each timeout in which the cluster does not answer, for a hold that goes on waiting. Its own call cannot tell:
@@ -87,7 +88,7 @@ impl<'a> PendingHold<'a> {
                 && *error.kind() == ErrorKind::Unavailable
             {
                 let error = error.for_operation("acquire", false);
-                self.report(Unavailable, |event| event.failed(&error));
+                self.report(Unavailable, |event| event.because(error));
             }
             pause = next.since(client.now()).max(OUTAGE_CHECK_DELAY);
         }
@@ -111,6 +112,6 @@ impl<'a> PendingHold<'a> {
 
 impl Drop for PendingHold<'_> {
     fn drop(&mut self) {
-        self.not_acquired(Other, |event| event.because("the hold was cancelled"));
+        self.not_acquired(Other, Event::cancelled);
     }
 }

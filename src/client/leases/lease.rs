@@ -171,7 +171,7 @@ impl Lease {
                 reason => {
                     let explain = |event: Event| Event {
                         loss_reason: Some(reason),
-                        ..event.because(lost)
+                        ..event.because(lost.clone())
                     };
                     self.report(state, EventKind::Lost, explain, held);
                 }
@@ -306,7 +306,8 @@ impl Lease {
             }
             if is_new && state.lost.is_none() {
                 let left = |now| state.lost_at.since(now);
-                self.report(state, EventKind::RenewalFailed, |it| it.failed(cause), left);
+                let explain = |event: Event| event.because(Error::clone(cause));
+                self.report(state, EventKind::RenewalFailed, explain, left);
             }
             false
         });

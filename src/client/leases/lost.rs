@@ -67,13 +67,27 @@ impl LockLost {
         fmt::from_fn(|f| self.describe(f))
     }
 
+    /// The message without the resource and the token, for a program that names the lock itself.
+    #[must_use]
+    pub fn explanation(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| self.explain(f).and_then(|()| self.advise(f)))
+    }
+
     fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (resource, token) = (&self.resource, self.token);
-        write!(
-            f,
-            "{resource} is not held any more (token {token}): {}",
-            self.reason
-        )?;
+        write!(f, "{resource} is not held any more (token {token}): ")?;
+        self.explain(f)
+    }
+
+    fn advise(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.stall {
+            Some(_) => f.write_str(". A longer TTL outlasts such a stall"),
+            None => Ok(()),
+        }
+    }
+
+    fn explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.reason)?;
         // A busy holder is often late, and a longer TTL does not help if its node is dead. So the failure comes first.
         match self.cause() {
             Some(cause) if self.stall.is_none() => write!(f, "; {cause}")?,
@@ -105,10 +119,7 @@ impl LockLost {
 impl fmt::Display for LockLost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.describe(f)?;
-        match self.stall {
-            Some(_) => f.write_str(". A longer TTL outlasts such a stall"),
-            None => Ok(()),
-        }
+        self.advise(f)
     }
 }
 

@@ -1,9 +1,10 @@
 //! The leases that a client renews, behind one mutex. The task that renews them is in `hold/renewer.rs`.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fencepost_core::resource::{Holder, ResourceName};
-use fencepost_core::token::TokenValue;
+use fencepost_core::token::{Token, TokenValue};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
@@ -19,6 +20,8 @@ use crate::base::outcome::{RenewOutcome, Renewal};
 pub(crate) struct Renewer {
     state: Mutex<RenewerState>,
     pub(crate) changed: Notify,
+    /// The number of [`Busy`] guards.
+    busy: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -26,8 +29,6 @@ pub(crate) struct RenewerState {
     pub(crate) schedule: Schedule,
     /// The runtime of the background task, while it runs.
     pub(crate) runtime: Option<Handle>,
-    /// The number of [`Busy`] guards.
-    busy: usize,
 }
 
 /// Keeps a closing client waiting for a lock that is neither in the schedule nor in the cleanup queue: a hold still
@@ -36,7 +37,7 @@ pub(crate) struct Busy<'a>(&'a Renewer);
 
 impl Drop for Busy<'_> {
     fn drop(&mut self) {
-        self.0.state().busy -= 1;
+        self.0.busy.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -47,19 +48,20 @@ impl Renewer {
     }
 
     pub(crate) fn busy(&self) -> Busy<'_> {
-        self.state().busy += 1;
+        self.busy.fetch_add(1, Ordering::SeqCst);
         Busy(self)
     }
 
-    /// Returns whether only cleanup is left.
-    pub(crate) fn is_idle(&self) -> bool {
+    /// Returns whether only cleanup and spared leases are left.
+    pub(crate) fn is_idle(&self, is_spared: impl Fn(Token) -> bool) -> bool {
+        // Under the mutex, because a lease enters and leaves the schedule while a guard exists.
         let state = self.state();
-        state.busy == 0 && state.schedule.is_empty()
+        self.busy.load(Ordering::SeqCst) == 0 && state.schedule.tokens().all(is_spared)
     }
 
-    /// See [`Schedule::let_all_expire`].
-    pub(crate) fn let_all_expire(&self) -> Vec<ResourceName> {
-        let resources = self.state().schedule.let_all_expire();
+    /// See [`Schedule::let_expire`].
+    pub(crate) fn let_expire(&self, is_spared: impl Fn(Token) -> bool) -> Vec<ResourceName> {
+        let resources = self.state().schedule.let_expire(is_spared);
         self.changed.notify_one();
         resources
     }

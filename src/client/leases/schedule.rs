@@ -16,6 +16,7 @@ use std::time::Duration;
 use fencepost_core::grant::EndedHow;
 use fencepost_core::limits::RENEWALS_PER_COMMAND_MAX;
 use fencepost_core::resource::{Holder, ResourceName};
+use fencepost_core::token::Token;
 
 use super::lease::Lease;
 use super::lost::LockLost;
@@ -58,7 +59,7 @@ pub(crate) struct Schedule {
     is_closed: bool,
     /// Grants that a cluster in memory has revoked. Their responses may still be on the way.
     #[cfg(feature = "testing")]
-    revoked: BTreeSet<fencepost_core::token::Token>,
+    revoked: BTreeSet<Token>,
 }
 
 struct Entry {
@@ -126,6 +127,10 @@ pub(crate) struct DueWork {
 impl Schedule {
     pub(super) fn is_empty(&self) -> bool {
         self.leases.is_empty()
+    }
+
+    pub(super) fn tokens(&self) -> impl Iterator<Item = Token> {
+        self.leases.values().map(|entry| entry.lease.grant.token)
     }
 
     pub(super) fn next(&self) -> Option<BootInstant> {
@@ -239,21 +244,27 @@ impl Schedule {
         }
     }
 
-    /// Stops all renewals without a release, and returns the resources.
-    pub(super) fn let_all_expire(&mut self) -> Vec<ResourceName> {
-        let entries = self.leases.values();
-        let resources = entries.map(|entry| {
-            entry.lease.mark_detached();
-            entry.lease.grant.resource.clone()
-        });
-        let resources = resources.collect();
-        self.lose_all();
-        resources
+    /// Stops the renewals of all leases that are not spared, without a release. Returns their resources.
+    pub(super) fn let_expire(&mut self, is_spared: impl Fn(Token) -> bool) -> Vec<ResourceName> {
+        let ids: Vec<LeaseId> = self
+            .leases
+            .iter()
+            .filter(|(_, entry)| !is_spared(entry.lease.grant.token))
+            .map(|(id, _)| *id)
+            .collect();
+        ids.into_iter()
+            .filter_map(|id| self.remove(id))
+            .map(|lease| {
+                lease.mark_detached();
+                lease.mark_lost(LossReason::RuntimeStopped);
+                lease.grant.resource.clone()
+            })
+            .collect()
     }
 
     /// Marks the lease of a grant that has ended as revoked, now or when it is inserted.
     #[cfg(feature = "testing")]
-    pub(crate) fn revoke(&mut self, token: fencepost_core::token::Token) {
+    pub(crate) fn revoke(&mut self, token: Token) {
         let mut entries = self.leases.iter();
         let id = entries.find_map(|(id, entry)| (entry.lease.grant.token == token).then_some(*id));
         match id.and_then(|id| self.remove(id)) {

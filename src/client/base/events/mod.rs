@@ -4,6 +4,8 @@ mod queue;
 
 pub(crate) use queue::{EventQueue, Listener};
 
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_core::resource::ResourceName;
@@ -33,7 +35,8 @@ pub struct Event {
     /// The message of a failure or a loss.
     pub error: Option<String>,
     pub(crate) reason: Option<NotAcquiredReason>,
-    pub(crate) failed_call: Option<Error>,
+    /// The wrapper keeps events unwind safe.
+    pub(crate) source: Option<Arc<AssertUnwindSafe<Box<dyn std::error::Error + Send + Sync>>>>,
     pub(crate) loss_reason: Option<LossReason>,
 }
 
@@ -107,8 +110,15 @@ impl Event {
 
     /// The error behind [`EventKind::RenewalFailed`], and behind [`EventKind::NotAcquired`] if a call has failed.
     #[must_use]
-    pub const fn failed_call(&self) -> Option<&Error> {
-        self.failed_call.as_ref()
+    pub fn failed_call(&self) -> Option<&Error> {
+        self.source()?.downcast_ref()
+    }
+
+    /// The value behind [`error`](Self::error): an [`Error`], a [`LockLost`](crate::LockLost), a
+    /// [`TicketRefused`](crate::TicketRefused) or a [`HoldError`](crate::HoldError). A cancellation has none.
+    #[must_use]
+    pub fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(&*self.source.as_ref()?.0)
     }
 
     /// Why the lock was lost, for [`EventKind::Lost`].
@@ -117,19 +127,17 @@ impl Event {
         self.loss_reason
     }
 
-    /// Adds the error of a call.
-    pub(crate) fn failed(self, error: &Error) -> Self {
+    pub(crate) fn because(self, error: impl std::error::Error + Send + Sync + 'static) -> Self {
         Self {
             error: Some(error.to_string()),
-            failed_call: Some(error.clone()),
+            source: Some(Arc::new(AssertUnwindSafe(Box::new(error)))),
             ..self
         }
     }
 
-    /// Adds the message of any other failure.
-    pub(crate) fn because(self, message: impl ToString) -> Self {
+    pub(crate) fn cancelled(self) -> Self {
         Self {
-            error: Some(message.to_string()),
+            error: Some("the hold was cancelled".to_owned()),
             ..self
         }
     }
@@ -144,7 +152,7 @@ impl Event {
             node: None,
             error: None,
             reason: None,
-            failed_call: None,
+            source: None,
             loss_reason: None,
         }
     }

@@ -81,7 +81,7 @@ impl HoldShared {
         Self(self.0.wait(wait))
     }
 
-    /// Loses the lock this time after the hold returns; see [`Hold::at_most`].
+    /// Limits how long the lock is held; see [`Hold::at_most`].
     pub fn at_most(self, maximum: Duration) -> Self {
         Self(self.0.at_most(maximum))
     }
@@ -127,7 +127,7 @@ impl HoldExclusive {
         Self(self.0.release_on_mark_failed())
     }
 
-    /// Loses the lock this time after the hold returns; see [`Hold::at_most`].
+    /// Limits how long the lock is held; see [`Hold::at_most`].
     pub fn at_most(self, maximum: Duration) -> Self {
         Self(self.0.at_most(maximum))
     }

@@ -52,6 +52,10 @@ impl MinimumHolds {
         !is_kept && by_token.remove(&token).is_some()
     }
 
+    pub(crate) fn remove(&self, token: TokenValue) {
+        self.ends().by_token.remove(&token);
+    }
+
     /// Records that the holder has given its lock up. The client also ends a hold whose lease has expired under its work.
     pub(crate) fn mark_finished(&self, token: TokenValue) {
         if let Some(end) = self.ends().by_token.get_mut(&token) {

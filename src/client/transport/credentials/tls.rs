@@ -11,7 +11,8 @@ mod enabled {
     use fencepost_core::{grant::ClusterId, secrets, switch};
     use fencepost_tls::{HandshakeError, TlsFiles};
 
-    use crate::base::settings::{Options, SettingsError};
+    use crate::base::error::Error as CallError;
+    use crate::base::settings::{Options, PreloadedCredentials, SettingsError};
     use crate::transport::credentials::access_token::AccessToken;
 
     pub(crate) use fencepost_tls::ClientTls;
@@ -106,19 +107,45 @@ mod enabled {
             self
         }
 
+        /// Reads and checks the files of the credentials now, so call it last. Clients with these options can then start
+        /// even if they cannot read the files any more. This is for Python, whose forked children make new clients, and is
+        /// not a stable interface.
+        #[doc(hidden)]
+        pub fn preload_credentials(mut self) -> Result<Self, CallError> {
+            let Some(files) = self.tls_files() else {
+                return Ok(self);
+            };
+            let tls = files.preload().map_err(|error| {
+                let field = match &self.certificate {
+                    _ if self.ca.as_ref().is_some_and(|ca| error.is_about(ca)) => "ca",
+                    Some((_, key)) if error.is_about(key) => "key",
+                    _ => "cert",
+                };
+                CallError::invalid("connect", field, error.to_string())
+            })?;
+            let access_token = self.access_token.as_deref().map(AccessToken::preload);
+            let access_token = access_token
+                .transpose()
+                .map_err(|why| CallError::invalid("connect", "access_token_file", why))?;
+            self.preloaded = Some(PreloadedCredentials { tls, access_token });
+            Ok(self)
+        }
+
         pub(crate) fn read_access_token(&self) -> Result<AccessToken, SettingsError> {
+            let preloaded = self.preloaded.as_ref();
+            let preloaded = preloaded.and_then(|it| it.access_token.as_deref());
             match (&self.access_token, &self.ca) {
                 (None, _) => Ok(AccessToken::default()),
                 (Some(_), None) => Err(SettingsError::AccessToken(
                     "an access token needs the CA file of the cluster, because it must stay secret"
                         .to_owned(),
                 )),
-                (Some(file), Some(_)) => AccessToken::open(file, self.check_interval()),
+                (Some(file), Some(_)) => AccessToken::open(file, self.check_interval(), preloaded),
             }
         }
 
         pub(crate) fn open_tls(&self) -> Result<Option<ClientTls>, SettingsError> {
-            let Some(ca) = &self.ca else {
+            let Some(files) = self.tls_files() else {
                 return match self.certificate {
                     Some(_) => Err(SettingsError::Tls(
                         "a certificate needs the CA file of the cluster".to_owned(),
@@ -126,14 +153,19 @@ mod enabled {
                     None => Ok(None),
                 };
             };
-            let mut files = TlsFiles::new(ca);
-            if let Some((certificate, key)) = &self.certificate {
-                files = files.certificate(certificate, key);
-            }
-            files.check_interval = self.check_interval();
-            let tls = ClientTls::open(files);
-            tls.map(Some)
+            ClientTls::open(files)
+                .map(Some)
                 .map_err(|error| SettingsError::Tls(error.to_string()))
+        }
+
+        fn tls_files(&self) -> Option<TlsFiles> {
+            if let Some(preloaded) = &self.preloaded {
+                return Some(preloaded.tls.clone());
+            }
+            let mut files = TlsFiles::new(self.ca.as_ref()?);
+            files.certificate.clone_from(&self.certificate);
+            files.check_interval = self.check_interval();
+            Some(files)
         }
 
         fn check_interval(&self) -> Duration {

@@ -690,7 +690,7 @@ async fn inspect(client: &Client, command: &Command) -> Outcome {
 async fn list(client: &Client, command: &Command) -> Outcome {
     let (mut grants, mut next) = (Vec::new(), None);
     loop {
-        let page = client.list(&command.prefix, 100, next.as_deref());
+        let page = client.list_page(&command.prefix, next.as_deref());
         let page = page.await.map_err(failed)?;
         grants.extend(page.grants.iter().map(|grant| {
             let (resource, holder) = (grant.resource.as_str(), grant.holder.as_str());

@@ -21,8 +21,27 @@ use crate::base::settings::SettingsError;
 const REREAD_WAIT: Duration = Duration::from_millis(250);
 
 impl AccessToken {
-    pub(crate) fn open(path: &Path, interval: Duration) -> Result<Self, SettingsError> {
-        let token = read(path).map_err(SettingsError::AccessToken)?;
+    /// Returns the token in a file, for a later [`open`](Self::open).
+    pub(crate) fn preload(path: &Path) -> Result<String, String> {
+        let token = read(path)?;
+        header(path, &token).map(|_| token)
+    }
+
+    /// Starts with the `preloaded` token if the file cannot be used any more.
+    pub(crate) fn open(
+        path: &Path,
+        interval: Duration,
+        preloaded: Option<&str>,
+    ) -> Result<Self, SettingsError> {
+        let token = match preloaded {
+            None => read(path).map_err(SettingsError::AccessToken)?,
+            Some(earlier) => path
+                .is_file()
+                .then(|| Self::preload(path).ok())
+                .flatten()
+                .filter(|token| !is_cut_off(token))
+                .unwrap_or_else(|| earlier.to_owned()),
+        };
         let header = header(path, &token).map_err(SettingsError::AccessToken)?;
         let (sender, current) = watch::channel((header, 0));
         let file = TokenFile {
