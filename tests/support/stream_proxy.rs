@@ -74,6 +74,8 @@ pub struct Traffic {
     pub streams: usize,
     /// Requests on streams, except for those without an operation.
     pub operations: usize,
+    /// Those of them that are a Renew.
+    pub renewal_operations: usize,
     /// Connections that have received GOAWAY, and still have calls.
     pub draining: usize,
     /// Calls that [`StreamProxy::throttle`] has refused.
@@ -360,7 +362,10 @@ impl Shared {
                 break;
             }
             let request = PipelineRequest::decode(&bytes.split_to(end)[5..]).unwrap();
-            self.traffic.lock().unwrap().operations += usize::from(request.operation.is_some());
+            let mut traffic = self.traffic.lock().unwrap();
+            traffic.operations += usize::from(request.operation.is_some());
+            traffic.renewal_operations +=
+                usize::from(matches!(request.operation, Some(Operation::Renew(_))));
             if let Some(Operation::Acquire(acquire)) = request.operation {
                 self.streamed.lock().unwrap().insert(acquire.resource);
             }

@@ -196,10 +196,11 @@ export class Calls implements Transport {
     message: MessageInitShape<I>,
     attempt: Attempt,
     retries: Retries,
-    { signal, waitMs = 0, isBackground, isRetry, onMessage }: CallParameters<MessageShape<O>>,
+    { signal, waitMs = 0, isBackground, isRetry, isClaim, onMessage }: CallParameters<MessageShape<O>>,
   ): Promise<MessageShape<O>> {
     const nodeChanges = this.#nodeChanges;
     const remainingMs = retries.remainingMs();
+    const isRenewal = method.localName === Issuer.method.renew.localName && !isClaim;
     return node.attempt(method, message, {
       timeoutMs: Math.min(attempt.timeoutMs, remainingMs),
       limitMs: Math.min(attempt.limitMs, remainingMs),
@@ -209,7 +210,7 @@ export class Calls implements Transport {
       isBackground,
       isNewWork: retries.isNewWork,
       // A stream that is full or stuck must not delay a retry. A recall shows that it works.
-      mayStream: !this.#singleCalls && !isRetry && !retries.lastError,
+      mayStream: !this.#singleCalls && !isRenewal && !isRetry && !retries.lastError,
       onMessage: onMessage && ((message) => onMessage(this.#accept(node, message, nodeChanges))),
     });
   }

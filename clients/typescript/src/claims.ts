@@ -103,7 +103,7 @@ export class Claims {
       sent = new Instant();
       return { items };
     };
-    const parameters = { lane: "immediate" as const, attemptMs: ATTEMPT_MS, ...limits };
+    const parameters = { lane: "immediate" as const, attemptMs: ATTEMPT_MS, isClaim: true, ...limits };
     const { outcomes } = await this.transport.call(Issuer.method.renew, request, parameters);
     return new Map(items.map((key, index) => [key, { sent, outcome: outcomes[index]?.outcome }]));
   }

@@ -22,7 +22,7 @@ const CONNECT_MS = 5000;
 const FAKE_TICK_MS = 500;
 /** How long a change of the answering node indicates a load balancer. */
 const BALANCED_MS = 60_000;
-const STREAMED_METHODS = [Issuer.method.acquire.localName, Issuer.method.release.localName];
+const STREAMED_METHODS = [Issuer.method.acquire, Issuer.method.release, Issuer.method.renew].map((it) => it.localName);
 /** Proxies allow as few as 100 calls on a connection, and gRPC queues further ones without an error. */
 export const MAIN_LONG_CALLS_MAX = 32;
 /** This leaves room for the probes. */
@@ -43,7 +43,7 @@ export interface SendOptions<Response> extends Pick<CallParameters<Response>, "s
   /** Up to this time, the node's progress extends the attempt. The node gets it as the deadline. */
   limitMs?: number;
   observer?: AttemptObserver;
-  /** Lets an Acquire or a Release use a `Pipeline`. */
+  /** Lets an Acquire, a Release or a Renew use a `Pipeline`. */
   mayStream?: boolean;
   /** Set if no lease or position in a queue depends on the call. */
   isNewWork?: boolean;

@@ -39,6 +39,8 @@ export interface CallParameters<Response = never> {
   isBackground?: boolean;
   /** Set if an earlier call with this request has failed. */
   isRetry?: boolean;
+  /** Lets a Renew use a stream. The renewal of a held lease must never wait behind other calls. */
+  isClaim?: boolean;
   /** Set if the caller can do without the call. It has one attempt, whose failure does not count against the node. */
   isHint?: boolean;
   /** Learns of each attempt that has failed and may be retried. It can throw to end the call. */

@@ -16,7 +16,7 @@ use super::{
     commands::{LONG, NO_WAIT, token, unique},
     driver::Driver,
     fixture::Fixture,
-    language::Language,
+    language::{GO, Language},
     trials::{Trial, meets_deadline},
 };
 
@@ -41,6 +41,9 @@ pub(super) async fn streams(language: Language) {
     a_grant_on_a_cut_stream_is_replayed(&fixture, &proxy).await;
     a_cancelled_waiter_leaves_the_queue(&fixture, &proxy).await;
     a_waiter_on_a_cut_stream_keeps_its_position(&fixture, &proxy).await;
+    if language.name != GO.name {
+        claims_use_the_stream(&fixture, &proxy).await;
+    }
     a_lease_survives_a_stalled_stream(&fixture, &proxy).await;
     a_busy_stream_ends_after_goaway(&fixture, &proxy).await;
 
@@ -202,6 +205,29 @@ async fn a_waiter_on_a_cut_stream_keeps_its_position(fixture: &Fixture, proxy: &
         fixture.vacate(&resource).await;
         fixture.expect_claimed(&resource).await;
         trial.and(fixture.kept_position(&resource))
+    })
+    .await;
+}
+
+async fn claims_use_the_stream(Fixture { driver, .. }: &Fixture, proxy: &StreamProxy) {
+    meets_deadline("claims on a stream", async || {
+        let burst = use_stream(driver, proxy).await;
+        let id = unique("contended");
+        let fields = json!({
+            "prefix": format!("{id}/"),
+            "holders": 4,
+            "shared": true,
+            "wait_ms": LONG.as_millis(),
+            "duration_ms": BURST.as_millis(),
+        });
+        let before = proxy.traffic().renewal_operations;
+        driver.send_with("cycle", &id, fields);
+        driver.expect(&id, "cycled").await;
+        driver.expect(&burst, "cycled").await;
+        match proxy.traffic().renewal_operations > before {
+            true => Ok(()),
+            false => Err("all claims were single calls".into()),
+        }
     })
     .await;
 }

@@ -42,7 +42,7 @@ final class Call<Q, R> {
   Candidate candidate;
 
   /** Whether a stream may carry the next attempt. After a failure, it may be stuck. */
-  boolean mayStream = true;
+  boolean mayStream;
 
   /** That of the last attempt. Null if it has bypassed the window, or was not admitted. */
   Window.Permit permit;
@@ -80,6 +80,8 @@ final class Call<Q, R> {
     this.rpc = rpc;
     this.request = request;
     this.deadline = deadline;
+    // The renewal of a held lease must never wait behind other calls.
+    mayStream = rpc != Rpc.RENEW;
   }
 
   /** Makes the call an urgent one in this lane, with this timeout for its first attempts. */

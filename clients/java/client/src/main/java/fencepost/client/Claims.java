@@ -91,6 +91,7 @@ final class Claims {
   private static Call<RenewRequest, RenewResponse> newCall(
       Hold hold, RenewItem grant, Deadline deadline) {
     var call = new Call<>(Rpc.RENEW, RenewRequest.newBuilder().addItems(grant)::build, deadline);
+    call.mayStream = true;
     call.candidate = hold.candidate;
     call.afterOutage = hold::noteOutage;
     return call.urgent(Lane.IMMEDIATE, ATTEMPT_MS);

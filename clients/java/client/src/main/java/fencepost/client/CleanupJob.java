@@ -129,7 +129,7 @@ final class CleanupJob {
       call.outlastsClosing = true;
       call.lane = lane;
       call.backoff = backoff;
-      call.mayStream = !attempted;
+      call.mayStream &= !attempted;
       call.detour = detour;
       attempted = true;
       try {

@@ -70,7 +70,13 @@ record Rpc<Q, R>(
   static final Rpc<WithdrawRequest, WithdrawResponse> WITHDRAW =
       new Rpc<>(IssuerGrpc.getWithdrawMethod(), WithdrawResponse::getHeader);
   static final Rpc<RenewRequest, RenewResponse> RENEW =
-      new Rpc<>(IssuerGrpc.getRenewMethod(), RenewResponse::getHeader);
+      new Rpc<>(
+          IssuerGrpc.getRenewMethod(),
+          RenewResponse::getHeader,
+          new Operation<>(
+              PipelineRequest.Builder::setRenew,
+              PipelineResponse::hasRenew,
+              PipelineResponse::getRenew));
   static final Rpc<ReleaseRequest, ReleaseResponse> RELEASE =
       new Rpc<>(
           IssuerGrpc.getReleaseMethod(),
