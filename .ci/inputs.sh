@@ -14,6 +14,7 @@ readonly passed_here=target/ci-passed
 inputs() {
     local library=(".ci/clients/$1" .ci/databases "clients/$1" "benches/clients/$1" proto/fencepost docs/reference/sql.md)
     local python_tools=(.ci/clients/python clients/python/{constraints.txt,pyproject.toml})
+    local native_module=(src/{client,core,dial,issuer,proto,tls} Cargo.toml clients/python/{Cargo.lock,Cargo.toml,binding})
     local deploy_test=(.ci/steps/deployment.sh tests/deploy/common.sh)
     local guard_test=(.ci/steps/{fencing,rust}.sh Cargo.{lock,toml} src/{core,guards,conformance,cli/commands/guard} tests/{support,system/{Cargo.toml,run}})
     guard_test+=(examples/recipes docs/reference/sql.md)
@@ -31,7 +32,7 @@ inputs() {
     case "$1" in
     go) files "${library[@]}" 'benches/*.go' ;;
     java) files "${library[@]}" benches/zones/java ;;
-    python) files "${library[@]}" benches/{imports,zones} tools/{set-home,releasing/home} 'tests/deploy/*.py' tests/integrations/json-api ;;
+    python) files "${library[@]}" "${native_module[@]}" benches/{imports,zones} tools/{set-home,releasing/home} 'tests/deploy/*.py' tests/integrations/json-api ;;
     typescript) files "${library[@]}" ;;
     go_orms | java_orms | python_orms | typescript_orms) files "${orm_test[@]}" ;;
     conformance) files .ci/{clients,steps/{libraries,rust}.sh} clients ':!*.md' proto tests/{cases,cluster/fixture.rs,support,system/cluster} ;;
@@ -39,7 +40,7 @@ inputs() {
     probe) files "${guard_test[@]}" tests/system/probe ;;
     login) files "${guard_test[@]}" "${python_tools[@]}" tests/integrations/login docs/{guards,reference}/login.md 'tests/compatibility/releases/*/login.sql' ;;
     web_page_lints) files .ci/ui src/cli/commands/ui/page tests/integrations/browser clients/typescript/{package-lock.json,eslint.config.mjs} ;;
-    payment) files .ci/steps/fencing.sh "${python_tools[@]}" clients/python/src examples/recipes tests/integrations/recipes clients/go ;;
+    payment) files .ci/steps/fencing.sh "${python_tools[@]}" "${native_module[@]}" clients/python/src examples/recipes tests/integrations/recipes clients/go ;;
     alerts) files .ci/steps/deployment.sh deploy/monitoring tests/deploy/{alerts{,-hourly}-test.yaml,dashboard} ;;
     chart) files "${deploy_test[@]}" deploy tests/deploy/{chart,pods.sh} tools/render-chart docs/kubernetes.md ;;
     logrotate) files "${deploy_test[@]}" deploy/{logrotate,three-nodes.toml} tests/deploy/logrotate ;;

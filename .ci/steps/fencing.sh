@@ -19,9 +19,9 @@ step_probe() {
 # Needs: Go, Python
 step_payment() {
     local python="$PWD/target/payment-recipe"
-    install_python_client "$python" -c "$PWD/tests/integrations/recipes/gevent.txt" mypy ruff celery-types click types-gevent
+    install_python_client "$python" -c "$PWD/tests/integrations/recipes/gevent.txt" mypy ruff celery-types types-gevent
     lint_python_recipes "$python" examples/recipes tests/integrations/recipes/*.py
-    "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{gevent_hold,leader,partitions,payment}.py tests/integrations/recipes/*.py
+    "$python/bin/mypy" --strict --cache-dir "$tools/payment-mypy" examples/recipes/{leader,partitions,payment}.py tests/integrations/recipes/*.py
     PYTHONPATH=examples/recipes "$python/bin/python" -B -m pytest --quiet -p no:cacheprovider \
         tests/integrations/recipes/test_{leader_in_memory,partitions_in_memory,payment}.py
     go_examples vet ./leader ./partitions
@@ -30,8 +30,9 @@ step_payment() {
 
 # install_python_client DIRECTORY PACKAGE...: creates an environment in which the client of this checkout can be tested.
 install_python_client() {
-    local client="$PWD/clients/python"
-    .ci/clients/python environment "$1" -c "$client/constraints.txt" -e "$client" 'psycopg[binary]' pytest "${@:2}"
+    local wheel
+    wheel="$(.ci/clients/python wheel)"
+    .ci/clients/python environment "$1" -c "$PWD/clients/python/constraints.txt" "$wheel" 'psycopg[binary]' pytest "${@:2}"
 }
 
 # With the settings of .ci/clients/go, so that both share Go's cache.

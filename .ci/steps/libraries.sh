@@ -16,7 +16,7 @@ step_go() { .ci/clients/go check; }
 # Needs: Java
 step_java() { .ci/clients/java check; }
 
-# Checks the generated code, the lints and the unit tests of the Python client. Also lints the Python scripts.
+# Builds the Python client, and checks its generated code, its lints and its unit tests. Also lints the Python scripts.
 # Needs: Python
 step_python() { .ci/clients/python check; }
 

@@ -79,6 +79,7 @@ without() {
 # Needs: tools
 step_deny() {
     cargo-deny --locked check bans licenses sources
+    cargo-deny --locked --manifest-path clients/python/Cargo.toml check bans licenses sources --allow license-not-encountered
 }
 
 # Looks for known vulnerabilities in the crates.
@@ -87,20 +88,27 @@ step_deny() {
 step_advisories() {
     if cargo-deny --locked fetch db; then
         cargo-deny --locked check --disable-fetch advisories
+        cargo-deny --locked --manifest-path clients/python/Cargo.toml check --disable-fetch advisories
     else
         cannot_run "RustSec's database cannot be fetched"
     fi
 }
 
-# Checks the format of tools/second-workspace, and that its lock file has the product's versions.
+# Checks the format of tools/second-workspace, and that its lock file and Python's have the product's versions.
 # Needs: nothing else
 step_second_workspace() {
-    local advice="update tools/second-workspace/Cargo.lock as tools/second-workspace/Cargo.toml says" different
     cargo fmt --all --check --manifest-path tools/second-workspace/Cargo.toml
-    different="$(join <(locked_crates Cargo.lock) <(locked_crates tools/second-workspace/Cargo.lock) |
-        awk '$2 != $3 { print $1 ": the product has " $2 ", tools/second-workspace has " $3 }')"
-    if [[ -n "$different" ]] || ! cargo update --quiet --locked --workspace --manifest-path tools/second-workspace/Cargo.toml; then
-        printf '%s\n' "$different" "$advice" >&2
+    has_versions_of_product tools/second-workspace
+    has_versions_of_product clients/python
+}
+
+# has_versions_of_product WORKSPACE
+has_versions_of_product() {
+    local different
+    different="$(join <(locked_crates Cargo.lock) <(locked_crates "$1/Cargo.lock") |
+        awk -v other="$1" '$2 != $3 { print $1 ": the product has " $2 ", " other " has " $3 }')"
+    if [[ -n "$different" ]] || ! cargo update --quiet --locked --workspace --manifest-path "$1/Cargo.toml"; then
+        printf '%s\n' "$different" "update $1/Cargo.lock as $1/Cargo.toml says" >&2
         return 1
     fi
 }

@@ -4,7 +4,7 @@ use crate::markdown;
 use crate::tree::{Tree, assert_none, assert_one};
 
 const PAGE: &str = "docs/troubleshooting.md";
-const PRODUCT: [&str; 3] = ["src/", "clients/go/", "clients/python/src/"];
+const PRODUCT: [&str; 3] = ["src/", "clients/go/", "clients/python/"];
 
 /// Returns the rows of all tables of messages. Each section has one table.
 fn rows(tree: &Tree) -> Vec<Vec<String>> {

@@ -15,8 +15,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from wrong import FAULTS
-
 import fencepost
 from fencepost.guard import Fence
 from fencepost.testing import MemoryCluster
@@ -294,6 +292,8 @@ class Driver:
             fail("error", error, kind="failed", effect=error.can_have_had_effect, **code)
 
     async def connect(self, id: str, endpoints: str, **fields: Any) -> None:
+        # Only a variable has this setting.
+        os.environ["FENCEPOST_SINGLE_CALLS"] = str(fields.get("single_calls", False))
         self.client = fencepost.Client(
             endpoints,
             timeout=fields["timeout_ms"] / 1000 if "timeout_ms" in fields else None,
@@ -526,14 +526,11 @@ async def serve(driver):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--async", dest="style", action="store_const", const=Tasks, default=Threads)
-    parser.add_argument("--wrong", choices=FAULTS)
     parser.add_argument("--memory", action="store_true")
     for flag, listener in {"--events": print_event, "--stuck-listener": StuckListener()}.items():
         parser.add_argument(flag, dest="listener", action="store_const", const=listener)
     arguments = parser.parse_args()
     logging.basicConfig()
-    if arguments.wrong:
-        FAULTS[arguments.wrong]()
     memory = MemoryCluster.isolated() if arguments.memory else None
     new_client = memory.client if memory else fencepost.Client
     client = new_client(listener=arguments.listener)

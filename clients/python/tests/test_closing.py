@@ -2,38 +2,24 @@
 
 import asyncio
 import signal
+import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any
 
 import pytest
-from fake_cluster import PATIENCE, REVOKED_RENEWAL, FakeCluster, eventually
+from helpers import PATIENCE, eventually, is_held, run_program
 
-from fencepost import Client, LeaseLostError, NotAcquiredError
+from fencepost import Client, ClientClosedError, LeaseLostError, NotAcquiredError
 from fencepost.testing import MemoryCluster
 
 Background = Callable[..., Future[Any]]
 
 # A `close` that waits for this timeout outlasts the bounds of the tests.
 LONG = 2 * PATIENCE
-
-
-@pytest.fixture
-def memory() -> MemoryCluster:
-    return MemoryCluster.isolated()
-
-
-@pytest.fixture
-def observer(memory: MemoryCluster) -> Iterator[Client]:
-    with memory.client() as client:
-        yield client
-
-
-def is_held(observer: Client, resource: str = "r") -> bool:
-    return observer.inspect(resource).token is not None
 
 
 def release_on_loss(hold: Any) -> None:
@@ -83,7 +69,7 @@ def test_running_work_keeps_its_lock_beyond_the_ttl(
 
 
 @pytest.mark.parametrize("ttl", [2, 600])
-def test_lock_of_work_that_outlasts_the_timeout_expires(
+def test_work_that_outlasts_the_timeout_keeps_its_lock_until_it_ends_or_expires(
     memory: MemoryCluster,
     observer: Client,
     background: Background,
@@ -93,59 +79,14 @@ def test_lock_of_work_that_outlasts_the_timeout_expires(
     client = memory.client(timeout=0.1)
     work = Work(background, client.hold("r", ttl=ttl))
     client.close()
+    assert is_held(observer)
     if ttl < PATIENCE:
         eventually(lambda: not is_held(observer))
     work.end.set()
     work.cause.result(PATIENCE)
-    assert is_held(observer) == (ttl > PATIENCE)
-    eventually(lambda: caplog.text.count("the work under r still runs") == 1)
-
-
-def test_close_does_not_wait_for_revoked_work_after_its_deadline(
-    memory: MemoryCluster, background: Background, clock: Any
-) -> None:
-    client = memory.client(timeout=LONG)
-    work = Work(background, client.hold("r", ttl=30))
-    memory.revoke("r")
-    clock.advance(30)
-    background(client.close).result(PATIENCE)
-    work.end.set()
-    assert work.cause.result(PATIENCE) == "revoked"
-
-
-def revoked_work(cluster: FakeCluster, client: Client, clock: Any, background: Background) -> Work:
-    work = Work(background, client.hold("r", ttl=30))
-    cluster.script("Renew", REVOKED_RENEWAL)
-    clock.advance(11)
-    assert work.was_asked.wait(PATIENCE)
-    return work
-
-
-def test_close_releases_a_revoked_lock_only_after_its_work(
-    cluster: FakeCluster, client: Client, clock: Any, background: Background
-) -> None:
-    work = revoked_work(cluster, client, clock, background)
-    release_on_loss(client.hold("acquired"))
-    closed = background(client.close)
-    cluster.await_calls("Release")
-    assert cluster.resources("Release") == ["acquired"]
-    assert not closed.done()
-    work.end.set()
-    closed.result(PATIENCE)
-    assert work.cause.result(PATIENCE) == "revoked"
-    assert cluster.resources("Release") == ["acquired", "r"]
-
-
-def test_revoked_work_that_outlasts_the_timeout_is_not_released(
-    cluster: FakeCluster, client: Client, clock: Any, background: Background
-) -> None:
-    work = revoked_work(cluster, client, clock, background)
-    for worker in client._runtime._workers.values():
-        worker._timeout = 0.1
-    client.close()
-    work.end.set()
-    assert work.cause.result(PATIENCE) == "revoked"
-    assert not cluster.calls["Release"]
+    assert not is_held(observer)
+    assert caplog.text.count("work still runs under this lock") == 1
+    assert "resource: r" in caplog.text
 
 
 @pytest.mark.parametrize("way", ["call", "signal", "loop"])
@@ -168,24 +109,6 @@ def test_block_that_closes_keeps_its_lock_until_its_end(
         assert not is_held(observer, "acquired")
     signal.signal(signal.SIGUSR1, before)
     assert not is_held(observer)
-
-
-def test_block_that_closes_is_released_after_slow_releases(
-    cluster: FakeCluster, background: Background
-) -> None:
-    def release_in_turn(_: object) -> None:
-        with turn:
-            time.sleep(0.1)
-
-    turn = threading.Lock()
-    client = Client(cluster.endpoints, timeout=2)
-    for n in range(30):
-        hold = client.hold(f"acquired/{n}", ttl=600, timeout=PATIENCE)
-        background(release_on_loss, hold).result(PATIENCE)
-    cluster.script("Release", *[release_in_turn] * 30)
-    with suppress(LeaseLostError), client.hold("r", ttl=600, timeout=PATIENCE):
-        client.close()
-    assert "r" in cluster.resources("Release")
 
 
 @pytest.mark.parametrize("way", ["task", "thread"])
@@ -245,3 +168,79 @@ def test_two_blocks_that_close_do_not_wait_for_each_other(
         each.result(PATIENCE)
     assert not is_held(observer, "a")
     assert not is_held(observer, "b")
+
+
+def test_block_that_closes_has_its_own_timeout_after_other_work(memory, observer, background):
+    client = memory.client(timeout=2)
+    other = Work(background, client.hold("other", ttl=600))
+    with suppress(LeaseLostError), client.hold("r", ttl=2):
+        client.close()
+        time.sleep(1)
+        assert is_held(observer)
+    assert not is_held(observer)
+    assert is_held(observer, "other")
+    other.end.set()
+
+
+def test_close_withdraws_waiters_and_refuses_later_calls(memory, observer, client, background):
+    memory.occupy("r")
+    waiting = background(client.elect("r").acquire)
+    eventually(lambda: observer.inspect("r").waiters == 1)
+    client.close()
+    assert observer.inspect("r").waiters == 0
+    assert isinstance(waiting.exception(PATIENCE), ClientClosedError)
+    ticket = observer.hold("t").acquire().detach(600)
+    for call in client.hold("later").acquire, lambda: client.release_ticket(ticket):
+        with pytest.raises(ClientClosedError) as caught:
+            call()
+        assert not caught.value.can_have_had_effect
+
+
+def test_close_gives_back_a_grant_that_its_blocked_loop_has_not_collected(memory, observer):
+    async def run():
+        task = asyncio.create_task(client.hold("r", ttl=600).aacquire())
+        await asyncio.sleep(0)
+        eventually(lambda: is_held(observer))
+        client.close()
+        with pytest.raises(ClientClosedError):
+            await task
+
+    client = memory.client(timeout=LONG)
+    started = time.monotonic()
+    asyncio.run(run())
+    assert time.monotonic() - started < PATIENCE
+    assert not is_held(observer)
+
+
+def test_exit_names_the_lock_that_a_closed_client_leaves_behind():
+    assert "the work under r still runs" in run_program("""
+        with client:
+            client.hold("r").acquire()
+    """)
+
+
+def test_exit_names_the_lock_whose_release_has_failed():
+    assert "exits before it has released r" in run_program("""
+        with client.hold("r", timeout=0.1):
+            memory.set_available(False)
+    """)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
+@pytest.mark.parametrize("end", ["client.close()", "del client; gc.collect()"])
+def test_threads_and_descriptors_end_with_their_client(end):
+    run_program(f"""
+        import gc
+
+        def usage():
+            return len(os.listdir("/proc/self/task")), len(os.listdir("/proc/self/fd"))
+
+        client.inspect("r")  # This starts the thread for the log.
+        first, before = client, usage()
+        for _ in range(5):
+            client = memory.client(listener=print)
+            with client.hold("r") as lease:
+                pass
+            {end}
+        eventually(lambda: usage() == before)
+    """)

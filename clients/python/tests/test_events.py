@@ -1,125 +1,81 @@
 import asyncio
+import logging
 import threading
-from contextlib import closing, suppress
+import time
+from collections import Counter
+from contextlib import suppress
 from functools import partial
 
 import pytest
-from fake_cluster import PATIENCE, TOKEN, eventually, fail
+from helpers import PATIENCE, eventually
 
 from fencepost import (
-    Client,
+    CallFailedError,
+    ClientClosedError,
     HoldCancelledError,
     InvalidArgumentError,
     LeaseLostError,
-    NotAcquiredError,
-    _events,
-    _slots,
-    _threads,
+    TicketRefusedError,
 )
-from fencepost.guard import Fence
-from fencepost.testing import MemoryCluster
-
-
-@pytest.fixture
-def heard(monkeypatch):
-    """The events, which are complete when the client has closed."""
-    monkeypatch.setattr(_threads, "_FLUSH_SECONDS", PATIENCE)
-    return []
-
-
-@pytest.fixture
-def client(cluster, heard):
-    with Client(cluster.endpoints[:1], timeout=PATIENCE, listener=heard.append) as client:
-        yield client
-
-
-@pytest.fixture
-def memory(clock):
-    return MemoryCluster.isolated()
 
 
 def summary(events):
     return [f"{event.kind} {event.resource}" for event in events]
 
 
-@pytest.mark.parametrize("limits", [{}, {"at_least": 20}, {"ttl": 30, "at_most": 13}])
-def test_life_of_a_lease(cluster, client, clock, heard, limits):
-    cluster.script("Renew", fail("UNAVAILABLE"), lambda _: clock.advance(2))
-    with client, client.hold("r", **limits):
-        clock.advance(10)
-        eventually(lambda: len(heard) == 3)
-    assert [event.kind for event in heard] == ["acquired", "renewal_failed", "renewed", "released"]
-    assert [event.duration for event in heard[1:]] == pytest.approx([19.9, 17.9, 12])
-    assert [event.error and event.error.code for event in heard] == [None, 14, None, None]
-    assert {(event.resource, event.token, event.ttl) for event in heard} == {("r", TOKEN, 30)}
+def test_life_of_a_lease(memory, client, heard):
+    with client, client.hold("r", ttl=6) as lease:
+        memory.set_available(False)
+        eventually(lambda: len(heard) > 1)
+        memory.set_available(True)
+        eventually(lambda: heard[-1].kind == "renewed")
+    kinds = list(dict.fromkeys(event.kind for event in heard))
+    assert kinds == ["acquired", "renewal_failed", "renewed", "released"]
+    assert isinstance(heard[1].error, CallFailedError)
+    assert heard[1].error.code == 14
+    assert heard[-1].duration > 1
+    assert {(event.resource, event.token, event.ttl) for event in heard} == {("r", lease.token, 6)}
 
 
-@pytest.mark.parametrize("cause", ["revoked", "maximum", "in time", "closed"])
-def test_loss_is_the_only_end(memory, clock, heard, cause):
-    client = memory.client(listener=heard.append)
-    with client, suppress(LeaseLostError), client.elect("r", at_most=60):
+@pytest.mark.parametrize("cause", ["revoked", "maximum_hold", "closed"])
+def test_loss_is_the_only_end(memory, client, heard, cause):
+    with client, suppress(LeaseLostError), client.elect("r") as lease:
         actions = {
             "revoked": partial(memory.revoke, "r"),
-            "maximum": partial(clock.advance, 60),
-            "in time": partial(clock.advance, 30),
+            "maximum_hold": partial(lease.move_at_most, 0),
             "closed": client.close,
         }
         actions[cause]()
         eventually(lambda: len(heard) == 2)
     assert summary(heard) == ["acquired r", "lost r"]
-    assert cause in str(heard[1].error)
+    assert isinstance(heard[1].error, LeaseLostError)
+    assert heard[1].error.cause == cause
 
 
-def test_cancelled_task_has_not_acquired(memory, heard):
-    async def main():
-        async with memory.client(listener=heard.append) as client:
-            with pytest.raises(TimeoutError):
-                await asyncio.wait_for(client.elect("r").__aenter__(), 0.05)
-
+def test_hold_without_its_lock_has_a_reason_and_an_error(memory, client, heard, background):
+    ticket = client.hold("r").acquire().detach(600)
     memory.occupy("r")
-    asyncio.run(main())
-    assert summary(heard) == ["not_acquired r"]
-    assert isinstance(heard[0].error, HoldCancelledError)
+    cancelled = client.hold("r")
+    cancelled.cancel()
+    for hold in client.hold("r"), client.resume(ticket), cancelled:
+        with suppress(Exception):
+            hold.acquire()
+    with pytest.raises(TimeoutError):
+        asyncio.run(asyncio.wait_for(client.elect("r").aacquire(), 0.2))
+    eventually(lambda: len(heard) == 6)
+    background(client.elect("r").acquire)
+    eventually(lambda: client.inspect("r").waiters == 1)
+    client.close()
+    assert summary(heard[2:]) == ["not_acquired r"] * 5
+    assert Counter((event.reason, type(event.error)) for event in heard[2:]) == {
+        ("busy", type(None)): 1,
+        ("other", TicketRefusedError): 1,
+        ("other", HoldCancelledError): 2,
+        ("other", ClientClosedError): 1,
+    }
 
 
-def test_hold_that_was_cancelled_before_its_start_has_not_acquired(cluster, client, heard):
-    hold = client.hold("r")
-    hold.cancel()
-    with client, pytest.raises(HoldCancelledError), hold:
-        pass
-    assert summary(heard) == ["not_acquired r"]
-    assert isinstance(heard[0].error, HoldCancelledError)
-    assert not cluster.calls
-
-
-def test_slot_that_is_lost_before_its_block_was_not_acquired(
-    cluster, client, clock, heard, monkeypatch
-):
-    clean_up = _slots.Acquisition.clean_up
-
-    def clean_up_after_a_suspend(part):
-        clock.advance(60)
-        return clean_up(part)
-
-    monkeypatch.setattr(_slots.Acquisition, "clean_up", clean_up_after_a_suspend)
-    cluster.listed = ["s/slots/queue"]
-    with client, pytest.raises(NotAcquiredError), client.hold_slot("s", 1, wait=PATIENCE):
-        pass
-    assert summary(heard) == ["not_acquired s"]
-    assert heard[0].error.resource == "s"
-
-
-def test_events_that_race_with_the_end_are_not_delivered(heard):
-    with closing(_events.EventQueue(heard.append)) as events:
-        lease = _events.LeaseEvents(events, Fence(token=1, resource="r"), 30)
-        for kind in ("released", "renewed", "released"):
-            lease.emit(kind, 1)
-    assert summary(heard) == ["released r"]
-
-
-def test_bad_listener_delays_neither_renewals_nor_closing(cluster, clock, caplog, monkeypatch):
-    monkeypatch.setattr(_events, "_QUEUE_MAX", 3)
-    monkeypatch.setattr(_threads, "_FLUSH_SECONDS", 0.01)
+def test_bad_listener_delays_neither_renewals_nor_closing(memory, caplog):
     heard, proceed = [], threading.Event()
 
     def listener(event):
@@ -127,24 +83,40 @@ def test_bad_listener_delays_neither_renewals_nor_closing(cluster, clock, caplog
         proceed.wait()
         raise SystemExit
 
-    with Client(cluster.endpoints, timeout=PATIENCE, listener=listener) as client, client.hold("r"):
-        eventually(lambda: heard)
-        with client.hold_all(list("abcde")):
-            clock.advance(10)
-            cluster.await_calls("Renew")
-    assert client._runtime.close().is_done()
+    with memory.client(listener=listener) as client, client.hold("r", ttl=2):
+        for _ in range(300):
+            with client.hold("other"):
+                pass
+        time.sleep(2.5)
+    assert len(heard) == 1
     proceed.set()
-    eventually(lambda: "fencepost-events" not in {t.name for t in threading.enumerate()})
-    eventually(lambda: "dropped" in caplog.text)
-    assert summary(heard) == [f"acquired {name}" for name in "rabc"]
-    assert sorted(caplog.messages) == [
-        "the listener has failed",
-        "the listener is too slow; events are dropped",
-    ]
+    eventually(lambda: summary(heard[-1:]) == ["released r"])
+    assert summary(heard).count("released other") == 300
+    assert caplog.messages.count("the listener has failed") == 1
 
 
-def test_listener_can_use_and_close_the_client(memory, monkeypatch):
-    monkeypatch.setattr(_threads, "_FLUSH_SECONDS", 0.01)
+def test_log_handler_can_block_and_use_the_client(client):
+    entered, proceed = threading.Event(), threading.Event()
+
+    class Handler(logging.Handler):
+        def emit(self, record):
+            with client.hold("log"):
+                assert record.levelname == "WARNING"
+                assert "ends with a slash" in record.getMessage()
+                entered.set()
+            proceed.wait(PATIENCE)
+
+    logging.getLogger("fencepost").addHandler(handler := Handler())
+    try:
+        with client.hold_shared("100%s/", ttl=2):
+            assert entered.wait(PATIENCE)
+            time.sleep(2.5)
+    finally:
+        proceed.set()
+        logging.getLogger("fencepost").removeHandler(handler)
+
+
+def test_listener_can_use_and_close_the_client(memory):
     seen = []
 
     def listener(event):

@@ -1,18 +1,17 @@
 """Which ends of the work keep a minimum hold."""
 
 import asyncio
-import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from fake_cluster import FakeCluster, eventually
+from helpers import eventually, is_held
 
-from fencepost import Client, InvalidArgumentError, LeaseLostError, _operation
+from fencepost import Client, InvalidArgumentError, LeaseLostError
 from fencepost.testing import MemoryCluster
 
 
@@ -48,16 +47,6 @@ KINDS: dict[str, Callable[..., tuple[Any, str]]] = {
 }
 
 
-@pytest.fixture
-def local() -> Iterator[Client]:
-    with MemoryCluster.isolated().client() as client:
-        yield client
-
-
-def is_held(client: Client, resource: str = "r") -> bool:
-    return client.inspect(resource).token is not None
-
-
 def end_of_block(hold: Any, work: Callable[[], object], is_async: bool) -> BaseException | None:
     """Returns what the caller of a block gets."""
 
@@ -78,9 +67,11 @@ def end_of_block(hold: Any, work: Callable[[], object], is_async: bool) -> BaseE
 
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize("error", [*FAILURES, *INTERRUPTS, *SUCCESSES], ids=repr)
-def test_only_a_success_keeps_the_lock(local: Client, error: BaseException, is_async: bool) -> None:
-    assert end_of_block(local.hold("r", at_least=600), Mock(side_effect=error), is_async) is error
-    assert is_held(local) == (error in SUCCESSES)
+def test_only_a_success_keeps_the_lock(
+    client: Client, error: BaseException, is_async: bool
+) -> None:
+    assert end_of_block(client.hold("r", at_least=600), Mock(side_effect=error), is_async) is error
+    assert is_held(client) == (error in SUCCESSES)
 
 
 @pytest.mark.parametrize("is_async", [False, True])
@@ -96,59 +87,35 @@ def test_loss_replaces_only_a_success(error: BaseException, is_async: bool) -> N
     assert isinstance(end, LeaseLostError) if error in SUCCESSES else end is error
 
 
-def test_exit_reports_a_loss_that_only_the_release_finds(
-    cluster: FakeCluster, client: Client
-) -> None:
-    cluster.script("Release", {"ended": {"how": "ENDED_HOW_REVOKED"}})
-    with pytest.raises(LeaseLostError, match="revoked"), client.hold("r"):
-        sys.exit(0)
-
-
-@pytest.mark.parametrize("way", ["interrupt", "cancel"])
-def test_stopped_job_waits_for_a_slow_release(
-    cluster: FakeCluster, client: Client, monkeypatch: pytest.MonkeyPatch, way: str
-) -> None:
-    released = threading.Event()
-    monkeypatch.setattr(_operation, "CANCELLED_SECONDS", 0)
-    cluster.script("Release", lambda _: time.sleep(0.1) or released.set())
-    hold = client.hold("r", at_least=600)
-    with suppress(KeyboardInterrupt, KeyError), hold:
-        if way == "interrupt":
-            raise KeyboardInterrupt
-        hold.cancel()
-        raise KeyError
-    assert released.is_set()
-
-
 @pytest.mark.parametrize("kind", KINDS)
-def test_minimum_without_a_block_needs_an_option(local: Client, kind: str) -> None:
-    hold, resource = KINDS[kind](local, at_least=600)
-    before = local.inspect(resource)
+def test_minimum_without_a_block_needs_an_option(client: Client, kind: str) -> None:
+    hold, resource = KINDS[kind](client, at_least=600)
+    before = client.inspect(resource)
     message = "at_least: .*`with`.*release_on_mark_failed.*keep_after_failure"
     with pytest.raises(InvalidArgumentError, match=message):
         hold.acquire()
     with pytest.raises(InvalidArgumentError, match=message):
         asyncio.run(hold.aacquire())
-    assert local.inspect(resource) == before
+    assert client.inspect(resource) == before
 
 
 @pytest.mark.parametrize("keeps", [False, True])
 @pytest.mark.parametrize("kind", KINDS)
-def test_each_kind_of_hold_can_be_marked_as_failed(local: Client, kind: str, keeps: bool) -> None:
+def test_each_kind_of_hold_can_be_marked_as_failed(client: Client, kind: str, keeps: bool) -> None:
     options = {"keep_after_failure": keeps, "release_on_mark_failed": not keeps}
-    hold, resource = KINDS[kind](local, at_least=600, **options)
+    hold, resource = KINDS[kind](client, at_least=600, **options)
     lease = hold.acquire()
     lease.mark_failed()
     lease.check()
     hold.release()
-    assert is_held(local, resource) == keeps
+    assert is_held(client, resource) == keeps
 
 
 @pytest.mark.parametrize("keeps", [False, True])
-def test_retry_of_a_decorated_job_runs(local: Client, keeps: bool) -> None:
+def test_retry_of_a_decorated_job_runs(client: Client, keeps: bool) -> None:
     runs = []
 
-    @local.locked("r", at_least=600, keep_after_failure=keeps, skip_if_busy=True)
+    @client.locked("r", at_least=600, keep_after_failure=keeps, skip_if_busy=True)
     def job() -> None:
         runs.append(None)
         if len(runs) == 1:
@@ -162,12 +129,15 @@ def test_retry_of_a_decorated_job_runs(local: Client, keeps: bool) -> None:
 
 
 @pytest.mark.parametrize("keeps", [False, True])
-def test_maximum_hold_is_a_failure(local: Client, keeps: bool) -> None:
-    with suppress(LeaseLostError), local.hold("r", at_least=600, keep_after_failure=keeps) as lease:
+def test_maximum_hold_is_a_failure(client: Client, keeps: bool) -> None:
+    with (
+        suppress(LeaseLostError),
+        client.hold("r", at_least=600, keep_after_failure=keeps) as lease,
+    ):
         lease.move_at_most(0)
         if not keeps:
-            eventually(lambda: not is_held(local))
-    assert is_held(local) == keeps
+            eventually(lambda: not is_held(client))
+    assert is_held(client) == keeps
 
 
 def test_block_that_closes_its_client_has_failed() -> None:
@@ -180,10 +150,51 @@ def test_block_that_closes_its_client_has_failed() -> None:
 
 
 @pytest.mark.parametrize("option", ["keep_after_failure", "release_on_mark_failed"])
-def test_option_for_failures_needs_a_minimum(local: Client, option: str) -> None:
-    makers: list[Callable[..., object]] = [local.hold, local.locked, local.hold_shared]
+def test_option_for_failures_needs_a_minimum(client: Client, option: str) -> None:
+    makers: list[Callable[..., object]] = [client.hold, client.locked, client.hold_shared]
     for make in makers:
         with pytest.raises(InvalidArgumentError, match=f"{option}: needs at_least"):
             make("r", **{option: True})
         with pytest.raises(InvalidArgumentError, match=f"{option}: must be a bool"):
             make("r", **{option: 0})
+
+
+@pytest.mark.parametrize("way", ["interrupt", "cancel"])
+@pytest.mark.parametrize("at_least", [None, 600])
+def test_stopped_job_waits_for_its_release_only_if_it_has_a_minimum(memory, client, way, at_least):
+    recovery = threading.Timer(2, memory.set_available, [True])
+    hold = client.hold("r", at_least=at_least)
+    with suppress(KeyboardInterrupt, KeyError), hold:
+        memory.set_available(False)
+        recovery.start()
+        if way == "interrupt":
+            raise KeyboardInterrupt
+        hold.cancel()
+        raise KeyError
+    assert recovery.finished.wait(0.5 if at_least else 0) == bool(at_least)
+    recovery.join()
+    eventually(lambda: not is_held(client))
+
+
+def test_maximum_counts_from_the_start_of_the_block(client, observer):
+    async def run():
+        task = asyncio.create_task(client.hold("r", ttl=600, at_most=100).aacquire())
+        await asyncio.sleep(0)
+        eventually(lambda: is_held(observer))
+        time.sleep(2)  # noqa: ASYNC251
+        return (await task).remaining()
+
+    assert asyncio.run(run()) > 98.5
+
+
+def test_block_that_never_starts_has_no_minimum(client, observer):
+    async def run():
+        hold = client.hold("r", at_least=600, keep_after_failure=True)
+        task = asyncio.create_task(hold.aacquire())
+        await asyncio.sleep(0)
+        eventually(lambda: is_held(observer))
+        task.cancel()
+        await asyncio.wait([task])
+
+    asyncio.run(run())
+    eventually(lambda: not is_held(observer))

@@ -3,18 +3,19 @@
 import email
 import pickle
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import grpc
 import httpx
 import pytest
-from fake_cluster import PATIENCE, FakeCluster
+from helpers import PATIENCE
 from starlette.datastructures import Headers
 
 from fencepost import InvalidArgumentError
 from fencepost.guard import Fence, ForeignTokenError, stale_from_response
-from fencepost.v1.issuer_pb2 import InspectRequest
-from fencepost.v1.issuer_pb2_grpc import IssuerStub
+from fencepost.v1.issuer_pb2 import InspectRequest, InspectResponse
+from fencepost.v1.issuer_pb2_grpc import IssuerServicer, IssuerStub, add_IssuerServicer_to_server
 
 Pairs = list[tuple[str, str]]
 
@@ -44,11 +45,21 @@ def test_other_headers_may_have_any_type() -> None:
     assert Fence.from_headers(dict([*PAIRS, ("x-death", [{"count": 1}]), (1, 2)])) == FENCE
 
 
-def test_fence_crosses_a_grpc_call(cluster: FakeCluster) -> None:
+def test_fence_crosses_a_grpc_call() -> None:
     seen: list[object] = []
-    cluster.script("Inspect", lambda call: seen.append(call.invocation_metadata()))
-    with grpc.insecure_channel(cluster.endpoints[0]) as channel:
+
+    class Service(IssuerServicer):
+        def Inspect(self, _: object, call: grpc.ServicerContext) -> InspectResponse:  # noqa: N802
+            seen.append(call.invocation_metadata())
+            return InspectResponse()
+
+    server = grpc.server(ThreadPoolExecutor(1))
+    add_IssuerServicer_to_server(Service(), server)
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
         IssuerStub(channel).Inspect(InspectRequest(), PATIENCE, tuple(FENCE.headers().items()))
+    server.stop(None)
     assert Fence.from_headers(seen[0]) == FENCE
 
 

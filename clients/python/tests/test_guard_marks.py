@@ -228,7 +228,7 @@ def test_number_of_a_mysql_error_is_found_in_each_driver():
 
 
 def test_core_loads_no_stack():
-    stacks = {"grpc", "django", "sqlalchemy", "asyncpg", "psycopg", "pymysql", "sqlite3"}
+    stacks = {"fencepost._core", "django", "sqlalchemy", "asyncpg", "psycopg", "pymysql", "sqlite3"}
     code = f"import sys, fencepost.guard.dbapi; assert not {stacks} & {{*sys.modules}}"
     variables = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
     subprocess.run([sys.executable, "-c", code], env=variables, check=True)

@@ -205,8 +205,8 @@ def test_fraction_above_the_token_is_no_repeated_write():
         GuardedTable("t", dialect="mysql").update(cursor, key=1, token=5, values={})
 
 
-def test_guards_load_no_grpc():
-    code = "import sys, fencepost.guard; assert not {'grpc', 'google.protobuf'} & {*sys.modules}"
+def test_guards_load_nothing_native():
+    code = "import sys, fencepost.guard; assert not {'grpc', 'fencepost._core'} & {*sys.modules}"
     variables = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
     subprocess.run([sys.executable, "-c", code], env=variables, check=True)
 

@@ -1,15 +1,19 @@
+"""A lease, its loss, and the callbacks of its holder."""
+
 import asyncio
+import copy
+import gc
+import json
 import pickle
 import threading
 import time
+from contextvars import ContextVar
 from queue import Queue
 
 import pytest
-from fake_cluster import PATIENCE, eventually, fail, hang
+from helpers import PATIENCE, eventually, is_held
 
-from fencepost import LeaseLostError, _clock
-from fencepost._lease import Grant
-from fencepost.guard import Fence
+from fencepost import Client, LeaseLostError, NotAcquiredError
 
 
 def losses_of(lease):
@@ -18,175 +22,175 @@ def losses_of(lease):
     return losses
 
 
-def assert_deadline(lease, clock, seconds):
-    clock.seconds = seconds - 0.01
-    lease.check()
-    clock.seconds = seconds + 0.01
-    with pytest.raises(LeaseLostError):
-        lease.check()
+def cause_of(function):
+    with pytest.raises(LeaseLostError) as caught:
+        function()
+    loss = caught.value
+    for same in (pickle.loads(pickle.dumps(loss)), copy.copy(loss)):
+        assert (str(same), vars(same)) == (str(loss), vars(loss))
+    # Celery makes an error again from its `args`.
+    assert loss.args == (loss.resource, loss.reason)
+    assert str(loss).endswith(f" is lost: {loss.reason}")
+    assert LeaseLostError(*loss.args).is_temporary == loss.is_temporary
+    assert loss.is_temporary == (loss.cause != "closed")
+    return loss.cause
 
 
-def test_lease_counts_from_the_first_attempt(cluster, client, clock):
-    cluster.script("Acquire", lambda call: clock.advance(5) or fail("UNAVAILABLE")(call))
-    cluster.script("Renew", hang)
-    assert_deadline(client.hold("r").acquire(), clock, 29.9)
+def test_error_that_is_made_from_a_text_has_an_unknown_cause() -> None:
+    loss = LeaseLostError(resource="r", reason="it broke")
+    assert (loss.cause, loss.reason) == ("unknown", "it broke")
+    assert str(loss) == "the lease of r is lost: it broke"
 
 
-def test_renewal_retries_every_error_and_counts_from_its_request(cluster, client, clock):
-    cluster.script("Renew", fail("PERMISSION_DENIED"), lambda _: clock.advance(10), hang)
-    lease = client.hold("r").acquire()
-    clock.advance(10)
-    cluster.await_calls("Renew", 3)
-    assert_deadline(lease, clock, 39.9)
-    assert {request.items[0].ttl_ms for request in cluster.requests("Renew")} == {0}
+def test_loss_has_the_cause_of_the_client(memory, client):
+    with client.hold("released") as released, client.hold("detached") as detached:
+        detached.detach(keep=60)
+    assert cause_of(released.check) == cause_of(detached.check) == "released"
+
+    short, limited, kept = (client.hold(f"r{ttl}", ttl=ttl).acquire() for ttl in (1, 600, 900))
+    limited.move_at_most(0)
+    assert cause_of(limited.check) == "maximum_hold"
+    memory.set_available(False)
+    assert losses_of(short).get(timeout=PATIENCE).cause == cause_of(short.check) == "not_renewed"
+    memory.set_available(True)
+    assert cause_of(pickle.loads(pickle.dumps(kept)).check) == "failed"
+    client.close()
+    assert cause_of(kept.check) == "closed"
 
 
-def test_suspend_is_noticed_while_a_renewal_hangs(cluster, client, clock):
-    cluster.script("Renew", hang)
-    losses = losses_of(client.hold("r", ttl=3000).acquire())
-    clock.advance(1000)
-    cluster.await_calls("Renew")
-    clock.advance(2000)
-    assert losses.get(timeout=PATIENCE).cause == "not_renewed"
+@pytest.mark.parametrize("reason", ["superseded", "released", "revoked"])
+def test_loss_has_the_cause_of_the_cluster(memory, client, observer, reason):
+    hold = client.hold("r", owner="job", ttl=6)
+    losses = losses_of(lease := hold.acquire())
+    ticket = observer.ticket_of("r", "job")
+    if reason == "superseded":
+        observer.resume(ticket).acquire()
+    elif reason == "released":
+        observer.release_ticket(ticket)
+    else:
+        memory.revoke("r")
+    assert losses.get(timeout=PATIENCE).cause == reason
+    assert cause_of(lease.check) == cause_of(hold.release) == reason
+    hold.release()  # Only the first release reports it.
+    assert losses_of(lease).get(timeout=PATIENCE).cause == reason
 
 
-def test_late_renewal_does_not_revive_a_lease(clock):
-    grant = Grant(Fence(token=1, resource="r"), "me", _clock.now(), 30_000)
-    clock.advance(29)
-    sent = _clock.now()
-    clock.advance(2)
-    grant.extend(sent, 30_000)
-    assert grant.loss()
+def test_loss_that_only_the_release_finds_replaces_a_success(client, observer):
+    def job():
+        with client.hold("r", owner="job", ttl=600):
+            observer.resume(observer.ticket_of("r", "job")).acquire()
+            raise SystemExit(0)
+
+    assert cause_of(job) == "superseded"
 
 
-@pytest.mark.parametrize(("step", "least"), [(3600, 3600), (-3600, 0)])
-def test_without_boottime_the_faster_clock_counts(monkeypatch, step, least):
-    monkeypatch.setattr(_clock, "_BOOTTIME", None)
-    monkeypatch.setattr(_clock, "is_wall_clock_faked", lambda: False)
-    monkeypatch.setattr(time, "time", lambda: 10_000)
-    start = _clock.now()
-    monkeypatch.setattr(time, "time", lambda: 10_000 + step)
-    assert _clock.now().since(start) >= least
+def test_failed_release_is_no_error_and_continues(memory, client):
+    with client.hold("r", ttl=600, timeout=0.1) as lease:
+        memory.set_available(False)
+    assert cause_of(lease.check) == "released"
+    memory.set_available(True)
+    eventually(lambda: not is_held(client))
 
 
-@pytest.mark.parametrize("outcome", ["ended", "unknown"])
-def test_loss_is_reported_and_the_lock_is_still_released(cluster, client, clock, outcome):
-    cluster.script("Renew", {"outcomes": [{outcome: {}}]})
+def test_any_thread_releases_once(client, background):
     hold = client.hold("r")
-    lease = hold.__enter__()
-    losses = losses_of(lease)
-    clock.advance(10)
-    loss = losses.get(timeout=PATIENCE)
-    assert str(pickle.loads(pickle.dumps(loss))) == str(loss)
-    assert losses_of(lease).get(timeout=PATIENCE).cause == loss.cause
-    with pytest.raises(LeaseLostError):
-        hold.__exit__(None, None, None)
-    assert cluster.calls["Release"]
+    hold.release()  # It has no lock yet.
+    hold.acquire()
+    for release in [background(hold.release) for _ in range(8)]:
+        release.result(PATIENCE)
+    assert not is_held(client)
 
 
-def test_denied_resource_does_not_cost_the_other_leases(cluster, client, clock):
-    denied, *others = [client.hold(name).acquire() for name in "abc"]
-    cluster.denied.add("a")
-    clock.advance(10)
-    eventually(lambda: all(lease._grant.sent == _clock.now() for lease in others))
-    clock.advance(20)
-    for lease in others:
-        lease.check()
-    with pytest.raises(LeaseLostError, match="PERMISSION_DENIED"):
-        denied.check()
-
-
-def test_unexpected_error_does_not_strand_a_batch(client, clock, monkeypatch, caplog):
-    leases = [client.hold(name).acquire() for name in "abc"]
-    extend = Grant.extend
-
-    def fail_once(*_):
-        monkeypatch.setattr(Grant, "extend", extend)
-        raise KeyError
-
-    monkeypatch.setattr(Grant, "extend", fail_once)
-    clock.advance(10)
-    eventually(lambda: all(lease._grant.sent == _clock.now() for lease in leases))
-    eventually(lambda: "KeyError" in caplog.text)
-
-
-@pytest.mark.filterwarnings("ignore:.*get_event_loop_policy:DeprecationWarning")
-def test_client_does_not_use_the_loop_of_the_application_policy(client, monkeypatch):
-    monkeypatch.setattr(asyncio.get_event_loop_policy(), "new_event_loop", lambda: None)
-    with client.hold("r") as lease:
-        lease.check()
-
-
-def test_signal_handler_can_close_the_client_during_a_check(client, monkeypatch):
-    lease, now = client.hold("r").acquire(), _clock.now
-
-    def interrupted():
-        if threading.current_thread() is threading.main_thread():
-            client.close()
-        return now()
-
-    monkeypatch.setattr(_clock, "now", interrupted)
-    with pytest.raises(LeaseLostError, match="closed"):
-        lease.check()
-
-
-def test_loss_does_not_hide_an_error_of_the_block(client, clock):
-    def work():
-        clock.advance(60)
-        raise KeyError
-
-    with pytest.raises(KeyError), client.hold("r"):
-        work()
-
-
-def test_failed_release_is_no_error_and_ends_the_lease(cluster, client):
-    cluster.script("Release", fail("PERMISSION_DENIED"))
-    with client.hold("r") as lease:
-        pass
-    with pytest.raises(LeaseLostError, match="released"):
-        lease.check()
-
-
-def test_blocked_callback_delays_neither_renewals_nor_other_callbacks(cluster, client, clock):
+def test_blocked_callback_delays_no_other(memory, client):
     unblock = threading.Event()
-    short = client.hold("short", ttl=1).acquire()
-    short.on_lost(lambda _: unblock.wait())
-    losses = losses_of(short)
-    with client.hold("long"):
-        clock.advance(10)
-        losses.get(timeout=PATIENCE)
-        cluster.await_calls("Renew")
+    lease = client.hold("r").acquire()
+    lease.on_lost(lambda _: unblock.wait())
+    losses = losses_of(lease)
+    memory.revoke("r")
+    losses.get(timeout=PATIENCE)
     unblock.set()
 
 
-def test_callback_runs_even_if_no_thread_can_start(client, clock, monkeypatch):
+def test_callback_runs_even_if_no_thread_can_start(memory, client, monkeypatch):
     def refuse(_):
         raise RuntimeError("can't start new thread")
 
-    losses = losses_of(client.hold("r", ttl=1).acquire())
+    losses = losses_of(client.hold("r").acquire())
     with monkeypatch.context() as patch:
         patch.setattr(threading.Thread, "start", refuse)
-        clock.advance(10)
+        memory.revoke("r")
         assert isinstance(losses.get(timeout=PATIENCE), LeaseLostError)
 
 
-def test_many_leases_are_renewed_in_batches(cluster, client, clock):
-    for n in range(401):
-        client.hold(f"r{n}").acquire()
-    clock.advance(10)
-    eventually(lambda: sorted(len(r.items) for r in cluster.requests("Renew")) == [1, 400])
-    assert threading.active_count() < 200
+def test_async_block_learns_of_a_loss_in_its_loop_and_context(memory, client):
+    span = ContextVar("span")
 
-
-def test_async_block_learns_of_a_loss_in_its_loop(client, clock):
     async def work():
+        span.set("request")
         lost = asyncio.Future()
         async with client.hold("released") as lease:
             lease.on_lost(lost.set_result)
         async with client.hold("r") as lease:
-            lease.on_lost(lambda _: lost.set_result(threading.current_thread()))
-            clock.advance(60)
-            assert await asyncio.wait_for(lost, PATIENCE) is threading.current_thread()
+            lease.on_lost(lambda _: lost.set_result((threading.current_thread(), span.get())))
+            memory.revoke("r")
+            seen.append(await asyncio.wait_for(lost, PATIENCE))
 
+    seen = []
     with pytest.raises(LeaseLostError):
         asyncio.run(work())
+    assert seen == [(threading.current_thread(), "request")]
+
+
+def test_lost_group_notifies_once_and_keeps_its_other_leases(memory, client):
+    async def hold():
+        async with client.hold_all(["🔒", "\uff5e", "a"] * 30) as group:
+            assert list(group) == ["a", "\uff5e", "🔒"]
+            group.on_lost(losses.append)
+            group["a"].on_lost(losses.append)
+            memory.revoke("🔒")
+            memory.revoke("\uff5e")
+            await asyncio.to_thread(eventually, lambda: losses)
+            assert cause_of(group.check) == "revoked"
+            assert group.remaining() == 0 < group["a"].remaining()
+
+    losses = []
+    with pytest.raises(LeaseLostError):
+        asyncio.run(hold())
+    assert len(losses) == 1
+    assert not is_held(client, "a")
+
+
+def test_group_that_loses_a_lock_while_it_waits_is_not_acquired(memory, client, background):
+    memory.occupy("b")
+    waiting = background(client.hold_all(["a", "b"], wait=PATIENCE).acquire)
+    eventually(lambda: client.inspect("b").waiters == 1)
+    memory.revoke("a")
+    assert isinstance(error := waiting.exception(PATIENCE), NotAcquiredError)
+    assert error.resource == "a"
+
+
+def test_lock_outlasts_its_unreachable_client_until_its_maximum(memory, observer):
+    token = memory.client().hold("r", ttl=1, at_most=3).acquire().token
+    gc.collect()
+    time.sleep(1.5)
+    assert observer.inspect("r").token == token
+    eventually(lambda: not is_held(observer))
+
+
+def test_client_forgets_locks_that_were_lost_and_never_released(client):
+    for n in range(2000):
+        client.hold(f"r{n}").acquire().move_at_most(0)
+    assert len(client._runtime.started()[1]._open) < 600
+
+
+def test_leases_can_be_copied_and_logged(client):
+    with client.hold_all(["a"]) as group:
+        lease = group["a"]
+        assert copy.copy(lease) is copy.deepcopy(group)["a"] is lease
+        assert json.dumps([lease, group], default=str).count(str(lease.token)) == 2
+        sent = pickle.loads(pickle.dumps(group))
+        assert (sent["a"].headers(), sent["a"].holder) == (lease.headers(), lease.holder)
+        with pytest.raises(LeaseLostError, match="copy"):
+            sent.check()
+    with pytest.raises(TypeError, match="cannot be pickled"):
+        pickle.dumps(Client())

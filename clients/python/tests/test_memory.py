@@ -2,13 +2,12 @@
 
 import asyncio
 import contextlib
-import gc
 import inspect
 import socket
 import time
 
 import pytest
-from fake_cluster import PATIENCE, eventually
+from helpers import PATIENCE, eventually, run_program
 
 from fencepost import (
     CallFailedError,
@@ -18,21 +17,11 @@ from fencepost import (
     FencepostError,
     InvalidArgumentError,
     LeaseLostError,
+    LiveGrant,
     NotAcquiredError,
     current_lease,
 )
 from fencepost.testing import MemoryCluster
-
-
-@pytest.fixture
-def memory():
-    return MemoryCluster.isolated()
-
-
-@pytest.fixture
-def client(memory):
-    with memory.client(timeout=PATIENCE) as client:
-        yield client
 
 
 def test_client_needs_neither_sockets_nor_variables(memory, monkeypatch):
@@ -80,12 +69,7 @@ def test_holders_yields_the_current_holder_and_each_change(memory, client):
     assert list(holders) == []
 
 
-def test_holders_ends_when_it_is_dropped_or_the_client_closes(client, background):
-    for _ in client.holders("r"):
-        break
-    gc.collect()
-    (worker,) = client._runtime._workers.values()
-    eventually(lambda: not worker.operations)
+def test_holders_ends_when_the_client_closes(client, background):
     next(holders := client.holders("r"))
     waiting = background(next, holders)
     client.close()
@@ -196,16 +180,6 @@ def test_outage_gives_no_advice_on_addresses(memory):
     assert "FENCEPOST_" not in str(raised.value)
 
 
-def test_timeout_gives_no_advice_on_addresses(memory, monkeypatch):
-    async def stall(*_, **__):
-        await asyncio.Event().wait()
-
-    monkeypatch.setattr("fencepost._memory._MemoryConnection.send", stall)
-    with memory.client(timeout=0.2) as client, pytest.raises(CallFailedError) as raised:
-        client.inspect("r")
-    assert str(raised.value) == "no response"
-
-
 @pytest.mark.parametrize("side", ["hold_shared", "hold_exclusive"])
 def test_plain_request_is_refused_beside_a_shared_lock(side: str) -> None:
     with MemoryCluster.isolated().client() as client, getattr(client, side)("s"):
@@ -239,3 +213,54 @@ def test_similar_names_are_no_shared_lock(held: str, requested: str) -> None:
     cluster.occupy(held)
     with cluster.client() as client, client.hold(requested) as lease:
         lease.check()
+
+
+def test_slow_reader_of_holders_gets_only_the_last_change(memory, client):
+    with client.holders("r") as holders, client.holders("r") as prompt:
+        assert next(holders) is next(prompt) is None
+        for _ in range(20):
+            token = memory.occupy("r")
+            while (current := next(prompt)) is None or current.token != token:
+                pass
+        changes = list(iter(holders.__next__, current))
+    assert len(changes) <= 2
+
+
+def test_close_and_a_cancellation_end_a_wait_for_holders(memory, client, background):
+    holders = client.holders("r")
+    assert next(holders) is None
+    with pytest.raises(TimeoutError):
+        asyncio.run(asyncio.wait_for(anext(holders), 0.01))
+    token = memory.occupy("r")
+    assert next(holders).token == token
+    rest = background(list, holders)
+    holders.close()
+    assert rest.result(PATIENCE) == []
+
+
+def test_list_reads_pages_in_byte_order_when_it_needs_them(memory):
+    async def read():
+        return [grant async for grant in client.alist("p/")]
+
+    names = [f"p/{n}" for n in range(1200)] + ["p/\U0001f600", "p/\uffee"]
+    tokens = {name: memory.occupy(name, holder="h") for name in [*names, "q"]}
+    expected = [
+        LiveGrant(resource=name, holder="h", token=tokens[name])
+        for name in sorted(names, key=str.encode)
+    ]
+    with memory.client(timeout=PATIENCE) as client:
+        assert list(client.list("p/")) == asyncio.run(read()) == expected
+        grants = client.list("p/")
+        assert next(grants) == expected[0]
+    with pytest.raises(ClientClosedError):
+        list(grants)
+
+
+def test_forked_child_has_an_empty_cluster():
+    run_program("""
+        memory.occupy("r")
+        assert is_held(client)
+        if os.fork() == 0:
+            os._exit(is_held(client))
+        assert os.wait()[1] == 0
+    """)

@@ -2,27 +2,20 @@
 
 import asyncio
 import gc
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 import pytest
-from fake_cluster import eventually
+from helpers import eventually
 
 from fencepost import Client, InvalidArgumentError, NotAcquiredError
-from fencepost.testing import MemoryCluster
 
 HOLDS: dict[str, Callable[..., Any]] = {
     "hold": lambda client, **options: client.hold("r", **options),
     "slot": lambda client, **options: client.hold_slot("r", 1, **options),
     "all": lambda client, **options: client.hold_all(["r"], **options),
 }
-
-
-@pytest.fixture
-def client() -> Iterator[Client]:
-    with MemoryCluster.isolated().client() as client:
-        yield client
 
 
 @pytest.mark.parametrize("make", [*HOLDS.values(), lambda c: c.elect("r"), lambda c: c.locked("r")])

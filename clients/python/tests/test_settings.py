@@ -1,11 +1,12 @@
 import math
 import os
+import socket
 from datetime import timedelta
-from pathlib import Path
+from typing import Any
 
 import pytest
 
-from fencepost import Client, InvalidArgumentError, _settings
+from fencepost import CallFailedError, Client, InvalidArgumentError, _settings
 
 
 @pytest.mark.parametrize(
@@ -22,12 +23,6 @@ def test_invalid_hold_names_the_field(field, value):
     assert raised.value.field == field
 
 
-def test_limits_are_inclusive(cluster, client):
-    with client.hold("🔒" * 160, ttl=0.1, wait=timedelta(days=1)):
-        (request,) = cluster.requests("Acquire")
-    assert (request.ttl_ms, request.wait_ms) == (100, 86_400_000)
-
-
 @pytest.mark.parametrize(
     ("field", "value"),
     [
@@ -35,16 +30,16 @@ def test_limits_are_inclusive(cluster, client):
         ("timeout", 0),
         ("cluster_id", "abc"),
         ("holder", "x" * 81),
+        ("follow_members", "no"),
         ("ca", os.devnull),
+        ("ca", "a\0b"),
         ("key", 3),
-        ("access_token_file", "s3cret"),
     ],
 )
 def test_invalid_setting_names_the_field(field, value):
     with pytest.raises(InvalidArgumentError) as raised:
         Client(**{field: value})
     assert raised.value.field == field
-    assert "s3cret" not in str(raised.value)
 
 
 def test_variables_are_read_as_people_type_them(monkeypatch):
@@ -55,62 +50,108 @@ def test_variables_are_read_as_people_type_them(monkeypatch):
     assert _settings.timeout(2) == 2
 
 
-def test_access_token_needs_tls_and_stays_secret(tmp_path, certificate):
-    ca, token = tmp_path / "ca.pem", tmp_path / "token"
-    ca.write_bytes(certificate)
-    token.write_bytes(b"\xef\xbb\xbfs3cret\r\n")
-    credentials = _settings.credentials(ca, None, None, token).current
-    assert credentials.access_token == "s3cret"
-    assert "s3cret" not in repr(credentials)
-    with pytest.raises(InvalidArgumentError, match="invalid ca"):
-        Client(access_token_file=token)
-    with pytest.raises(InvalidArgumentError, match="invalid key"):
-        Client(ca=ca, cert=ca)
-
-
-def test_empty_variables_count_as_unset(monkeypatch: pytest.MonkeyPatch) -> None:
-    defaults = Client()._runtime._settings
-    for name in ["ENDPOINTS", "TIMEOUT", "CLUSTER_ID", "HOLDER", "CA", "CERT", "KEY"]:
-        monkeypatch.setenv(f"FENCEPOST_{name}", "")
-    monkeypatch.setenv("FENCEPOST_ACCESS_TOKEN_FILE", " ")
-    assert Client()._runtime._settings == defaults
-
-
-def test_https_needs_a_ca_whose_parts_may_have_byte_order_marks(
-    tmp_path: Path, certificate: bytes
-) -> None:
-    with pytest.raises(InvalidArgumentError, match="needs TLS: set ca"):
-        Client("https://a:1")
-    ca, part = tmp_path / "ca.pem", certificate
-    ca.write_bytes((b"\xef\xbb\xbf" + part) * 2)
-    settings = Client("https://a:1/, ", ca=ca)._runtime._settings
-    assert settings.endpoints == ["a:1"]
-    assert settings.credentials.current.tls["ca"] == part + part
-
-
-@pytest.mark.parametrize(
-    "start", ["ENCRYPTED PRIVATE KEY-----\n", "EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n"]
-)
-def test_encrypted_key_is_named(tmp_path: Path, start: str) -> None:
-    file = tmp_path / "all.pem"
-    file.write_text(f"-----BEGIN CERTIFICATE-----\n-----BEGIN {start}")
-    with pytest.raises(InvalidArgumentError, match="invalid key: the key is encrypted"):
-        Client(ca=file, cert=file, key=file)
-
-
-@pytest.mark.parametrize("between", [b"", b"\t", b"\n\t"])
-def test_blocks_of_a_bundle_need_not_start_a_line(
-    tmp_path: Path, certificate: bytes, between: bytes
-) -> None:
-    ca, block = tmp_path / "ca.pem", certificate.strip()
-    ca.write_bytes(block + between + block)
-    read = _settings.credentials(ca, None, None, None).current.tls["ca"]
-    assert read.startswith(block + b"\n")
-    assert read.endswith(b"\n" + block)
-
-
 @pytest.mark.parametrize("name", ["FENCEPOST_ENDPOINTS", "FENCEPOST_TIMEOUT"])
 def test_errors_hide_a_misplaced_token(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     monkeypatch.setenv(name, "fencepost_" + "5e" * 32)
     with pytest.raises(InvalidArgumentError, match="<hidden>"):
         Client()
+
+
+@pytest.mark.parametrize(
+    ("field", "limits"),
+    [
+        *[("at_least", {"at_least": value}) for value in (0, 86_401, "1")],
+        ("at_most", {"at_most": 0}),
+        ("at_most", {"at_least": 2, "at_most": 1}),
+    ],
+)
+def test_invalid_limit_names_its_field(field, limits):
+    for make in (Client().hold, Client().elect, Client().locked):
+        with pytest.raises(InvalidArgumentError) as raised:
+            make("r", **limits)
+        assert raised.value.field == field
+
+
+@pytest.mark.parametrize(
+    ("field", "resources"),
+    [
+        *[("resources", value) for value in ["ab", b"ab", None, [], list(map(str, range(65)))]],
+        ("resource", ["a", "b "]),
+        ("resource", [["a"]]),
+    ],
+)
+def test_invalid_group_names_the_field(field: str, resources: Any) -> None:
+    with pytest.raises(InvalidArgumentError) as raised:
+        Client().hold_all(resources)
+    assert raised.value.field == field
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("resource", "x" * 149), *[("slots", slots) for slots in [0, 65, 1.0, True, "2"]]],
+)
+def test_invalid_semaphore_names_the_field(field: str, value: object) -> None:
+    with pytest.raises(InvalidArgumentError) as raised:
+        Client().hold_slot(**{"resource": "x" * 148, "slots": 64, field: value})
+    assert raised.value.field == field
+
+
+@pytest.mark.parametrize("prefix", ["x" * 161, "\ud800", b"x", None])
+def test_invalid_prefix_is_refused_before_the_iteration(prefix: Any) -> None:
+    for method in (Client().list, Client().alist):
+        with pytest.raises(InvalidArgumentError) as raised:
+            method(prefix)
+        assert raised.value.field == "prefix"
+
+
+def test_invalid_switch_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FENCEPOST_FOLLOW_MEMBERS", "off")
+    with pytest.raises(InvalidArgumentError, match="FENCEPOST_FOLLOW_MEMBERS must be"):
+        Client()
+
+
+def test_limits_are_inclusive(client):
+    with client.hold("🔒" * 160, ttl=86_400, wait=timedelta(days=1), at_most=timedelta(days=365)):
+        pass
+    with client.hold_slot("x" * 148, 64), client.hold_exclusive("x" * 149):
+        pass
+    client.hold("r", ttl=0.1).acquire()
+
+
+def test_empty_variables_count_as_unset(monkeypatch):
+    for name in ["ENDPOINTS", "TIMEOUT", "CLUSTER_ID", "HOLDER", "CA", "CERT", "KEY"]:
+        monkeypatch.setenv(f"FENCEPOST_{name}", "")
+    monkeypatch.setenv("FENCEPOST_ACCESS_TOKEN_FILE", " ")
+    assert _settings.credentials(None, None, None, None) == (None, None, None)
+    assert Client()._runtime._holder is None
+
+
+def test_unusable_credentials_name_their_field_and_no_secret(tmp_path, certificate):
+    ca, other, token = tmp_path / "ca.pem", tmp_path / "other.pem", "fencepost_" + "5e" * 32
+    ca.write_bytes((b"\xef\xbb\xbf" + certificate) * 2)
+    other.write_bytes(certificate)
+    Client("https://a:1/, ", ca=ca)
+    for field, settings in [
+        ("endpoints", {"endpoints": "https://a:1"}),
+        ("ca", {"access_token_file": ca}),
+        ("ca", {"ca": token}),
+        ("key", {"ca": ca, "cert": other}),
+        ("key", {"ca": ca, "cert": other, "key": tmp_path / "missing"}),
+        ("cert", {"ca": ca, "cert": tmp_path / "missing", "key": other}),
+        ("access_token_file", {"ca": ca, "access_token_file": token}),
+        ("access_token_file", {"ca": ca, "access_token_file": other}),
+    ]:
+        with pytest.raises(InvalidArgumentError) as raised:
+            Client(**settings)
+        assert raised.value.field == field
+        assert token not in str(raised.value)
+
+
+def test_stopped_cluster_is_reported_with_the_setting():
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        client = Client(f"127.0.0.1:{unused.getsockname()[1]}", timeout=0.3)
+        with client, pytest.raises(CallFailedError, match="FENCEPOST_ENDPOINTS") as raised:
+            client.inspect("r")
+    error = raised.value
+    assert (error.code, error.is_temporary, error.can_have_had_effect) == (14, True, False)

@@ -1,60 +1,56 @@
-"""Cancellation, Ctrl-C, shutdown and fork."""
+"""Cancellation, Ctrl-C, forks and the exit of the interpreter."""
 
 import asyncio
-import gc
-import os
+import random
 import signal
-import subprocess
-import sys
-import textwrap
-import threading
 
 import pytest
-from fake_cluster import PATIENCE, TOKEN, eventually, fail, granted, granted_from_queue, hang
+from helpers import PATIENCE, eventually, run_program
 
-from fencepost import Client, ClientClosedError, HoldCancelledError, LeaseLostError
+from fencepost import HoldCancelledError
+
+# Threads and event loops that take locks for ever.
+LOAD = """
+    def work(n):
+        while True:
+            with client.hold(f"r{n % 2}", wait=PATIENCE) as lease:
+                lease.on_lost(print)
+
+    async def work_in_tasks():
+        async def work(n):
+            while True:
+                async with client.hold(f"t{n % 2}", wait=PATIENCE):
+                    pass
+
+        await asyncio.gather(*map(work, range(4)))
+
+    heard = []
+    client = memory.client(timeout=PATIENCE, listener=heard.append)
+    for n in range(4):
+        threading.Thread(target=work, args=[n], daemon=True).start()
+    threading.Thread(target=asyncio.run, args=[work_in_tasks()], daemon=True).start()
+    eventually(lambda: len(heard) > 100)
+"""
 
 
-@pytest.fixture
-def program(cluster):
-    """Starts a process in which `client` is a client of the fake cluster."""
-    started = []
-
-    def start(code, *flags):
-        prelude = "import os, signal, sys, threading, fencepost\nclient = fencepost.Client()\n"
-        variables = {
-            "FENCEPOST_ENDPOINTS": ",".join(cluster.endpoints),
-            "FENCEPOST_TIMEOUT": f"{PATIENCE}s",
-            "PYTHONPATH": os.pathsep.join(sys.path),
-        }
-        command = [sys.executable, *flags, "-c", prelude + textwrap.dedent(code)]
-        started.append(subprocess.Popen(command, env=os.environ | variables, stdin=subprocess.PIPE))
-        return started[-1]
-
-    yield start
-    for process in started:
-        with process:
-            process.kill()
-
-
-def test_cancel_withdraws_and_releases_a_grant_that_came_first(cluster, client, background):
-    cluster.script("Acquire", hang)
-    cluster.script("Withdraw", granted())
+def test_cancel_withdraws_the_request(memory, client, background):
+    memory.occupy("r")
     hold = client.elect("r")
     entered = background(hold.__enter__)
-    cluster.await_calls("Acquire")
+    eventually(lambda: client.inspect("r").waiters == 1)
     hold.cancel()
     assert isinstance(entered.exception(PATIENCE), HoldCancelledError)
-    assert cluster.requests("Withdraw")[0].request_id == cluster.requests("Acquire")[0].request_id
-    assert cluster.requests("Release")[0].token == TOKEN
+    eventually(lambda: client.inspect("r").waiters == 0)
 
 
-def test_cancel_before_the_block_sends_nothing(cluster, client):
+def test_cancel_before_the_block_takes_no_lock(client, heard):
     hold = client.hold("r")
     hold.cancel()
-    with pytest.raises(HoldCancelledError), hold:
+    with pytest.raises(HoldCancelledError) as raised, hold:
         pass
-    assert not cluster.calls
+    assert not raised.value.can_have_had_effect
+    client.close()
+    assert [event.kind for event in heard] == ["not_acquired"]
 
 
 def test_open_block_survives_cancel_and_a_second_entry(client):
@@ -67,162 +63,130 @@ def test_open_block_survives_cancel_and_a_second_entry(client):
         lease.check()
 
 
-@pytest.mark.parametrize(("during", "cleanup"), [("Acquire", "Withdraw"), ("Renew", "Release")])
-@pytest.mark.parametrize("repeatedly", [False, True])
-def test_task_cancellation_cleans_up(cluster, client, during, cleanup, repeatedly):
-    cluster.script(during, hang)
-    cluster.script("Acquire", granted_from_queue())
+def test_cancellations_at_any_moment_leave_no_lock_and_no_waiter(client):
+    kinds = [
+        lambda: client.hold("r", ttl=600, wait=PATIENCE),
+        lambda: client.hold_all(["r", "s"], ttl=600, wait=PATIENCE),
+        lambda: client.hold_slot("t", 2, ttl=600, wait=PATIENCE),
+        lambda: client.hold_exclusive("u", ttl=600, wait=PATIENCE),
+    ]
 
-    async def cancel():
-        task = asyncio.create_task(client.elect("r").__aenter__())
-        await asyncio.to_thread(cluster.await_calls, during)
-        task.cancel()
-        if repeatedly:
+    async def hold(n):
+        async with kinds[n % len(kinds)]():
             await asyncio.sleep(0)
-            task.cancel()
-        await task
 
-    with pytest.raises(asyncio.CancelledError):
-        asyncio.run(cancel())
-    if repeatedly:
-        cluster.await_calls(cleanup)
-    assert len(cluster.calls[cleanup]) == 1
+    async def cancel(seed):
+        rng = random.Random(seed)
+        for n in range(100):
+            task = asyncio.create_task(hold(n))
+            for _ in range(rng.randint(1, 2)):
+                await asyncio.sleep(rng.choice([0, rng.random() / 500]))
+                task.cancel()
+            await asyncio.wait([task])
+            assert task.cancelled() or task.result() is None
 
+    async def main():
+        await asyncio.gather(*map(cancel, range(10)))
 
-def test_keyboard_interrupt_withdraws(cluster, program):
-    cluster.script("Acquire", *[hang] * 100)
-    process = program("""
-        signal.signal(signal.SIGINT, signal.default_int_handler)
-        with client.elect("r"):
-            pass
-    """)
-    cluster.await_calls("Acquire")
-    process.send_signal(signal.SIGINT)
-    assert process.wait(PATIENCE) == -signal.SIGINT
-    assert cluster.calls["Withdraw"]
+    asyncio.run(main())
+    eventually(lambda: not list(client.list("")))
+    assert not client._runtime.started()[1]._open
 
 
-def test_signal_that_does_not_wake_the_main_thread_ends_its_wait(cluster, program):
-    cluster.script("Acquire", *[hang] * 100)
-    process = program("""
+@pytest.mark.parametrize(
+    ("wait", "target"),
+    [
+        ("hold.acquire()", "os.kill(os.getpid(), SIGINT)"),
+        ("hold.acquire()", "signal.raise_signal(SIGINT)"),  # Only the other thread gets it.
+        ("asyncio.run(hold.aacquire())", "os.kill(os.getpid(), SIGINT)"),
+    ],
+)
+def test_keyboard_interrupt_withdraws(wait, target):
+    code = f"""
+        from signal import SIGINT
+
         def interrupt():
-            input()
-            signal.raise_signal(signal.SIGINT)  # Only this thread gets it.
+            eventually(lambda: client.inspect("r").waiters == 1)
+            {target}
 
-        signal.signal(signal.SIGINT, signal.default_int_handler)
+        signal.signal(SIGINT, signal.default_int_handler)
+        memory.occupy("r")
         threading.Thread(target=interrupt).start()
-        with client.elect("r"):
-            pass
-    """)
-    cluster.await_calls("Acquire")
-    process.communicate(b"\n", PATIENCE)
-    assert process.returncode == -signal.SIGINT
-    assert cluster.calls["Withdraw"]
-
-
-def test_signal_also_ends_the_limited_wait_for_a_release(cluster, program):
-    cluster.script("Release", *[hang] * 100)
-    process = program("""
-        def interrupt():
-            input()
-            signal.raise_signal(signal.SIGTERM)  # Only this thread gets it.
-
-        signal.signal(signal.SIGTERM, lambda *_: os._exit(7))
-        threading.Thread(target=interrupt).start()
-        with client.hold("r", ttl=3600, timeout=3600):
-            pass
-    """)
-    cluster.await_calls("Release")
-    process.communicate(b"\n", PATIENCE)
-    assert process.returncode == 7
-
-
-def test_close_withdraws_waiters_and_leaves_the_release_to_its_caller(cluster, client, background):
-    cluster.script("Acquire", None, hang)
-    hold = client.hold("held")
-    hold.acquire()
-    waiting = background(client.elect("wanted").__enter__)
-    cluster.await_calls("Acquire", 2)
-    client.close()
-    assert not cluster.calls["Release"]
-    assert [request.resource for request in cluster.requests("Withdraw")] == ["wanted"]
-    assert isinstance(waiting.exception(PATIENCE), ClientClosedError)
-    with pytest.raises(LeaseLostError, match="closed"):
-        hold.release()
-    assert cluster.resources("Release") == ["held"]
-    with pytest.raises(ClientClosedError), client.hold("later"):
-        pass
-
-
-def test_exit_names_the_lock_that_a_closed_client_leaves_behind(cluster, program, capfd):
-    process = program("""
-        with client:
-            client.hold("r").acquire()
-    """)
-    assert process.wait(PATIENCE / 2) == 0
-    assert "the work under r still runs" in capfd.readouterr().err
-    assert not cluster.calls["Release"]
-
-
-def test_errors_of_nodes_survive_lazy_imports(cluster, program):
-    cluster.script("Acquire", fail("UNAVAILABLE"), fail("PERMISSION_DENIED"))
-    process = program(
-        """
+        hold = client.elect("r")
         try:
-            client.hold("r").acquire()
-        except fencepost.CallFailedError as error:
-            sys.exit(error.code)
-        """,
-        "-Xlazy_imports=all",
-    )
-    assert process.wait(PATIENCE) == 7
+            {wait}
+        finally:
+            eventually(lambda: client.inspect("r").waiters == 0)
+    """
+    run_program(code, exit_code=-signal.SIGINT)
 
 
-def test_unreachable_client_ends_its_thread_after_its_blocks(cluster):
-    with Client(cluster.endpoints).hold("r") as lease:
-        gc.collect()
-        lease.check()
-    gc.collect()
-    eventually(lambda: all(thread.name != "fencepost" for thread in threading.enumerate()))
+def test_signal_ends_the_wait_for_a_release():
+    code = """
+        signal.signal(signal.SIGALRM, lambda *_: os._exit(7))
+        with client.hold("r", ttl=3600, timeout=3600):
+            memory.set_available(False)
+            signal.setitimer(signal.ITIMER_REAL, 0.2)
+    """
+    run_program(code, exit_code=7)
 
 
-def test_forked_child_leaves_the_lease_of_its_parent_alone(cluster, program):
-    process = program("""
-        with client, client.hold("r", ttl=600) as lease:
+def test_errors_survive_lazy_imports():
+    code = """
+        memory.occupy("r")
+        raises(fencepost.NotAcquiredError, client.hold("r").acquire)
+    """
+    run_program(code, "-Xlazy_imports=all")
+
+
+def test_forked_child_leaves_the_lease_of_its_parent_alone():
+    run_program("""
+        with client, client.hold("r", ttl=2) as lease:
             if os.fork() == 0:
-                try:
-                    lease.check()
-                except fencepost.LeaseLostError:
-                    sys.exit(0)
-                sys.exit("the check has passed")
+                assert raises(fencepost.LeaseLostError, lease.check).cause == "failed"
+                assert lease.remaining() == 0
+                raises(fencepost.LeaseLostError, lease.detach, 60)
+                losses = []
+                lease.on_lost(losses.append)
+                eventually(lambda: losses)
+                sys.exit(0)
             assert os.wait()[1] == 0
-            lease.check()
-            client.inspect("r")
-            os._exit(0)
+            time.sleep(2.5)
+            assert client.inspect("r").token == lease.token
     """)
-    assert process.wait(PATIENCE) == 0
-    assert not cluster.calls["Release"]
 
 
-def test_fork_interrupts_a_waiting_call_and_the_child_can_use_any_client(cluster, program):
-    cluster.script("Acquire", *[hang] * 100)
-    process = program("""
-        threading.Thread(target=client.elect("r").__enter__, daemon=True).start()
-        unused = fencepost.Client()
-        input()
+def test_forks_under_load_get_working_clients():
+    run_program(f"""{LOAD}
+    for n in range(40):
         if os.fork() == 0:
-            with client:
-                client.inspect("r")
-            os._exit(unused.inspect("r").waiters)
+            async def hold():
+                async with client.hold("child"):
+                    pass
+
+            count = len(heard)
+            with client, client.hold("r0"):
+                asyncio.run(hold())
+            os._exit(len(heard) != count + 4)
         assert os.wait()[1] == 0
-        input()
-        client.close()
+    count = len(heard)
+    eventually(lambda: len(heard) > count + 100)
     """)
-    cluster.await_calls("Acquire")
-    os.write(process.stdin.fileno(), b"\n")
-    cluster.await_calls("Acquire", 2)
-    os.write(process.stdin.fileno(), b"\n")
-    assert process.wait(PATIENCE) == 0
-    first, second, *_ = cluster.requests("Acquire")
-    assert second.request_id == first.request_id
-    assert second.attempt != first.attempt
+
+
+@pytest.mark.parametrize("attempt", range(5))
+def test_interpreter_exits_under_load(attempt):
+    errors = run_program(f"{LOAD}\n    time.sleep({attempt} / 100)")
+    assert "Fatal" not in errors
+    assert "panicked" not in errors
+
+
+def test_block_can_end_while_the_interpreter_finalizes():
+    errors = run_program("""
+        def job():
+            with client.hold("r"):
+                yield
+
+        next(unfinished := job())
+    """)
+    assert not errors

@@ -2,42 +2,23 @@
 
 import pytest
 
-PATCHES = {
-    "gevent": "import gevent.monkey; gevent.monkey.patch_all()",
-    "eventlet": "import eventlet; eventlet.monkey_patch()",
-}
 FREEZERS = {
     "freezegun": "import freezegun; move = freezegun.freeze_time({!r}).start().tick",
     "time-machine": "import time_machine as t; move = t.travel({!r}, tick=False).start().shift",
 }
 
 
-@pytest.mark.parametrize("library", PATCHES)
 @pytest.mark.parametrize("position", range(3), ids=["first", "after import", "after use"])
-def test_green_threads_are_refused(run, library, position):
+def test_eventlet_is_refused(run, position):
     steps = ["import fencepost; client = fencepost.Client()", "client.inspect('r')"][:position]
     run(f"""
         {"; ".join(steps)}
-        {PATCHES[library]}
+        import eventlet; eventlet.monkey_patch()
         import fencepost, pytest
         client = globals().get("client") or fencepost.Client()
-        with pytest.raises(fencepost.FencepostError, match="{library}"), client.hold("r"):
+        with pytest.raises(fencepost.FencepostError, match="eventlet"), client.hold("r"):
             pass
         client.close()
-    """)
-
-
-@pytest.mark.parametrize("library", PATCHES)
-def test_lease_from_before_the_patch_is_reported_as_lost(run, library):
-    run(f"""
-        import time, fencepost, pytest
-        losses = []
-        with pytest.raises(fencepost.LeaseLostError, match="{library} has replaced"):
-            with fencepost.Client() as client, client.hold("{library}", ttl=6) as lease:
-                lease.on_lost(losses.append)
-                {PATCHES[library]}
-                while not losses:
-                    time.sleep(0.05)
     """)
 
 

@@ -21,7 +21,7 @@ CAUSE = "take the lock outside the transaction"
 
 @pytest.fixture
 def client(monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
-    monkeypatch.setattr("fencepost._holding.DEADLOCK_SECONDS", 0.05)
+    monkeypatch.setattr("fencepost._deadlock.DEADLOCK_SECONDS", 0.05)
     cluster = MemoryCluster.isolated()
     cluster.occupy("busy")
     with cluster.client() as client:

@@ -3,26 +3,11 @@
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
-import grpc
 import pytest
 
 from fencepost import Client, Event
-from fencepost.v1.issuer_pb2 import InspectRequest
-from fencepost.v1.issuer_pb2_grpc import IssuerStub
-from tests.fake_cluster import PATIENCE, FakeCluster, eventually
-from tests_traced.tracers import TRACER
-
-
-def test_tracer_intercepts_only_the_calls_of_the_application() -> None:
-    cluster, seen = FakeCluster(), []
-    cluster.script("Inspect", *[lambda call: seen.append(dict(call.invocation_metadata()))] * 2)
-    with Client(cluster.endpoints, timeout=PATIENCE) as client:
-        client.inspect("r")
-    with grpc.insecure_channel(cluster.endpoints[0]) as channel:
-        IssuerStub(channel).Inspect(InspectRequest(), PATIENCE)
-    for node in cluster.nodes:
-        node.server.stop(None)
-    assert [TRACER.header in metadata for metadata in seen] == [False, True]
+from tests.helpers import PATIENCE, eventually
+from tests_traced.tracers import start_span
 
 
 @pytest.mark.parametrize("is_async", [False, True])
@@ -33,7 +18,7 @@ def test_waiter_and_watch_delay_no_renewal(endpoint: str, is_async: bool) -> Non
             return (await anext(holders)).token
 
     def wait() -> int:
-        with TRACER.span():
+        with start_span():
             if is_async:
                 return asyncio.run(wait_in_task())
             with client.hold("r", wait=PATIENCE) as lease:

@@ -8,14 +8,11 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from typing import NamedTuple
 
 import pytest
 
-
-class Tracer(NamedTuple):
-    span: Callable[[], AbstractContextManager[object]]
-    header: str  # what it adds to the metadata of gRPC calls
+# Starts a span.
+Tracer = Callable[[], AbstractContextManager[object]]
 
 
 class Discard(BaseHTTPRequestHandler):
@@ -36,26 +33,22 @@ def start_collector() -> str:
 
 def sentry() -> Tracer:
     import sentry_sdk
-    from sentry_sdk.integrations.grpc import GRPCIntegration
 
     dsn = f"http://test@{start_collector()}/1"
-    sentry_sdk.init(
-        dsn=dsn, http_proxy="", traces_sample_rate=1.0, integrations=[GRPCIntegration()]
-    )
-    return Tracer(lambda: sentry_sdk.start_span(name="test"), "sentry-trace")
+    sentry_sdk.init(dsn=dsn, http_proxy="", traces_sample_rate=1.0)
+    return lambda: sentry_sdk.start_span(name="test")
 
 
 def opentelemetry() -> Tracer:
     from opentelemetry import trace
     from opentelemetry.instrumentation.asyncio import AsyncioInstrumentor
-    from opentelemetry.instrumentation.grpc import GrpcInstrumentorClient
     from opentelemetry.instrumentation.threading import ThreadingInstrumentor
     from opentelemetry.sdk.trace import TracerProvider
 
     trace.set_tracer_provider(TracerProvider())
-    for instrumentor in (AsyncioInstrumentor, GrpcInstrumentorClient, ThreadingInstrumentor):
+    for instrumentor in (AsyncioInstrumentor, ThreadingInstrumentor):
         instrumentor().instrument()
-    return Tracer(lambda: trace.get_tracer("tests").start_as_current_span("test"), "traceparent")
+    return lambda: trace.get_tracer("tests").start_as_current_span("test")
 
 
 def datadog() -> Tracer:
@@ -70,16 +63,16 @@ def datadog() -> Tracer:
     import ddtrace
     from ddtrace.trace import tracer
 
-    ddtrace.patch(asyncio=True, fastapi=True, futures=True, grpc=True, logging=True, sqlite3=True)
-    return Tracer(lambda: tracer.trace("test"), "x-datadog-trace-id")
+    ddtrace.patch(asyncio=True, fastapi=True, futures=True, logging=True, sqlite3=True)
+    return lambda: tracer.trace("test")
 
 
-TRACER = {start.__name__: start for start in (sentry, opentelemetry, datadog)}[
+start_span = {start.__name__: start for start in (sentry, opentelemetry, datadog)}[
     os.environ["TRACER"]
 ]()
 
 
 @pytest.fixture(autouse=True)
 def _span() -> Iterator[None]:
-    with TRACER.span():
+    with start_span():
         yield

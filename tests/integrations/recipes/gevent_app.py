@@ -3,18 +3,20 @@
 import os
 from collections.abc import Callable
 
+import fencepost
 import gevent.monkey
 import psycopg
 from celery import Celery
 from fencepost.guard.dbapi import fenced
-from gevent_hold import hold
 
 celery = Celery()
+client = fencepost.Client()
+client.inspect("counter")  # With `--preload`, the client runs before the fork and the patches.
 
 
 def increment() -> None:
     assert gevent.monkey.is_module_patched("threading")
-    with hold("counter", wait=60, at_most=30) as lease, psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as db:
+    with client.hold("counter", wait=60) as lease, psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as db:
         # Outside the transaction, whose lock on the mark would keep the updates apart by itself.
         [(value,)] = db.execute("SELECT value FROM counter")
         with fenced(db, lease, issuer="dev"):

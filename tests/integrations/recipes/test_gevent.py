@@ -1,14 +1,12 @@
-"""examples/recipes/gevent_hold.py with real nodes, workers and PostgreSQL.
+"""The Python client in gevent's workers of gunicorn and Celery, with real nodes and PostgreSQL.
 
-Run it under .ci/databases, with FENCEPOST_BINARY, and with the absolute path of examples/recipes in PYTHONPATH.
+Run it under .ci/databases, with FENCEPOST_BINARY.
 """
 
 import os
 import signal
 import subprocess
 import sys
-import threading
-import uuid
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
@@ -20,12 +18,9 @@ import psycopg
 import pytest
 from celery import Celery
 from fencepost.guard import create_table_sql
-from gevent_cases import CASES, LONG, state_of
-from gevent_hold import hold
 from leader_harness import PATIENCE, Cluster, address_of, listen, wait_until
 
 UPDATES = 40
-WORKER = [sys.executable, "gevent_cases.py"]
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -41,11 +36,6 @@ def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[fencepost.Clien
                 yield client
         finally:
             cluster.kill()
-
-
-@pytest.fixture
-def resource() -> str:
-    return uuid.uuid4().hex
 
 
 @pytest.fixture
@@ -72,57 +62,6 @@ def running(*command: str, pass_fds: Sequence[int] = ()) -> Iterator[subprocess.
 
 def has_all_updates(db: psycopg.Connection) -> bool:
     return db.execute("SELECT value FROM counter").fetchone() == (UPDATES,)
-
-
-@pytest.mark.parametrize("case", CASES)
-def test_worker(case: str, resource: str) -> None:
-    with running(*WORKER, case, resource) as worker:
-        assert worker.wait(2 * PATIENCE) == 0
-
-
-def test_each_thread_of_a_server_without_gevent_gets_the_lock(resource: str) -> None:
-    tokens: list[int] = []
-
-    def request() -> None:
-        with hold(resource, wait=PATIENCE, ttl=LONG, at_most=LONG) as lease:
-            lease.move_at_most(LONG)
-            lease.check()
-        tokens.append(int(lease.headers()["x-fencing-token"]))
-
-    for count in (1, 2, 3):
-        threading.Thread(target=request, daemon=True).start()
-        wait_until(lambda: len(tokens) == count, f"request {count}")  # noqa: B023
-    assert tokens == sorted(set(tokens))
-
-
-def test_frozen_holder_loses_its_lock_at_the_maximum(client: fencepost.Client, resource: str) -> None:
-    with running(*WORKER, "freeze_as_holder", resource) as worker:
-        wait_until(lambda: state_of(worker.pid) == "T", "the stop of the worker")
-        with client.hold(resource, wait=PATIENCE):
-            worker.send_signal(signal.SIGCONT)
-            assert worker.wait(PATIENCE) == 0
-
-
-def test_frozen_waiter_does_not_start_its_block_after_the_maximum(client: fencepost.Client, resource: str) -> None:
-    first = client.hold(resource)
-    with first, running(*WORKER, "freeze_as_waiter", resource) as worker:
-        wait_until(lambda: state_of(worker.pid) == "T", "the stop of the worker")
-        first.release()
-        with client.hold(resource, wait=PATIENCE):
-            worker.send_signal(signal.SIGCONT)
-            assert worker.wait(PATIENCE) == 0
-
-
-@pytest.mark.parametrize("case", ["die", "die_beside_a_fork"])
-def test_child_of_a_killed_worker_releases_its_locks_and_exits(
-    client: fencepost.Client, case: str, resource: str, capfd: pytest.CaptureFixture[str]
-) -> None:
-    with running(*WORKER, case, resource) as worker:
-        assert worker.wait(PATIENCE) == -signal.SIGKILL
-        child = int(capfd.readouterr().out)
-        wait_until(lambda: state_of(child) in ("Z", None), "the end of the child")
-        assert client.inspect(resource) == fencepost.Inspection(token=None, holder=None, waiters=0)
-        assert "Traceback" not in capfd.readouterr().err
 
 
 @pytest.mark.parametrize("options", [[], ["--preload"]], ids=["plain", "preload"])

@@ -4,8 +4,6 @@ Start with `Client`. The package `fencepost.guard` refuses writes with stale tok
 `fencepost.testing` has a cluster in memory.
 """
 
-from typing import TYPE_CHECKING
-
 from ._errors import (
     CallFailedError,
     ClientClosedError,
@@ -17,9 +15,15 @@ from ._errors import (
     TicketRefusedError,
 )
 from ._events import Event
-from ._exclusive_lease import ExclusiveLease
-from ._lease import Lease
-from ._lease_group import LeaseGroup
+
+# Programs that use only the guards do not load the native module.
+lazy from ._client import Client, Inspection, LiveGrant
+lazy from ._decorator import current_lease
+lazy from ._exclusive_lease import ExclusiveLease
+lazy from ._hold import ExclusiveHold, GroupHold, Hold
+lazy from ._holders import CurrentHolder, Holders
+lazy from ._lease import Lease
+lazy from ._lease_group import LeaseGroup
 
 __all__ = [
     "CallFailedError",
@@ -44,31 +48,3 @@ __all__ = [
     "TicketRefusedError",
     "current_lease",
 ]
-
-if TYPE_CHECKING:
-    from ._client import Client, Inspection
-    from ._decorator import current_lease
-    from ._group import GroupHold
-    from ._hold import Hold
-    from ._holders import CurrentHolder, Holders
-    from ._live_grants import LiveGrant
-    from ._shared_hold import ExclusiveHold
-else:
-
-    def __getattr__(name):
-        # Programs that use only the guards do not load gRPC.
-        if name not in __all__:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        try:
-            from . import _client
-        except Exception as error:
-            # Versions of protobuf that do not fit raise errors of several types.
-            error_type = type(error) if isinstance(error, ImportError) else ImportError
-            raise error_type(
-                f"the client cannot be loaded: {error}; run `pip check`, and install matching"
-                " versions of grpcio, protobuf and googleapis-common-protos"
-            ) from error
-        return getattr(_client, name)
-
-    def __dir__():
-        return [*{*globals(), *__all__}]

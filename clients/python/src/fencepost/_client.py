@@ -1,50 +1,33 @@
-"""The public client: waits in the application's threads and tasks for the client's thread."""
+"""The public client. It checks arguments, and waits for the Rust client."""
 
 import math
-import weakref
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Literal, NoReturn, overload
 
-from . import _clock, _settings, _validate
-from ._admission import admitting
-from ._blocks import own_blocks
-from ._credentials import File
-from ._decorator import current_lease, decorate
+from . import _settings, _terms, _validate, _waiting
+from ._core import Call, Core, Settings
+from ._decorator import decorate
 from ._errors import InvalidArgumentError
 from ._events import Listener
-from ._group import GroupHold
-from ._hold import Hold, finish
-from ._holders import CurrentHolder, Holders
-from ._limits import Duration, Limits
-from ._live_grants import LiveGrant, PageRead, page_reads
-from ._operation import Operation, Services
-from ._owner import TicketSearch
-from ._resume import ResumeHold, TicketRelease, TicketRenewal
-from ._runtime import Runtime, Transport
-from ._shared_hold import ExclusiveHold, SharedHold
-from ._slots import SlotHold
-from ._threads import require_waiting
-from .guard._marks import Token
-from .v1.issuer_pb2 import InspectRequest
-
-# The package loads these names from here, at their first use.
-__all__ = [
-    "Client",
-    "CurrentHolder",
-    "ExclusiveHold",
-    "GroupHold",
-    "Hold",
-    "Holders",
-    "Inspection",
-    "LiveGrant",
-    "current_lease",
-]
+from ._hold import ExclusiveHold, GroupHold, Hold
+from ._holders import Holders
+from ._runtime import Runtime
+from ._settings import File
+from ._terms import Duration
+from ._waiting import aresult, finished, result
+from .guard._errors import MissingIssuerError
+from .guard._marks import Token, to_fence
 
 
-# The client's thread limits the time of closing. This only covers a thread that is blocked.
-_CLOSE_MARGIN = 10.0
+@dataclass(frozen=True, kw_only=True)
+class LiveGrant:
+    """A lock that was held when `Client.list` read it."""
+
+    resource: str
+    holder: str
+    token: int
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -93,28 +76,24 @@ class Client:
         listener: Listener | None = None,
         follow_members: bool | None = None,
     ) -> None:
-        credentials = _settings.credentials(ca, cert, key, access_token_file)
-        settings = _settings.Settings(
-            _settings.endpoints(endpoints, has_ca=credentials is not None),
-            _settings.timeout(timeout),
+        ca, certificate, access_token_file = _settings.credentials(ca, cert, key, access_token_file)
+        remote = _settings.Remote(
+            _settings.endpoints(endpoints, has_ca=ca is not None),
             _settings.cluster_id(cluster_id),
-            credentials,
-            _settings.follow_members(follow_members),
+            _settings.switch("follow_members", follow_members, default=True),
+            _settings.switch("single_calls", None, default=False),
+            ca,
+            certificate,
+            access_token_file,
         )
-        self._open(settings, _settings.holder(holder), Transport(), listener)
+        settings = Settings(remote, _settings.timeout(timeout))
+        self._open(lambda: settings, _settings.holder(holder), listener)
 
     def _open(
-        self,
-        settings: _settings.Settings,
-        holder: str | None,
-        transport: Transport,
-        listener: Listener | None,
+        self, settings: Callable[[], Settings], holder: str | None, listener: Listener | None
     ) -> None:
         _validate.sync_function("listener", listener)
-        self._holder = holder
-        self._runtime = Runtime(settings, transport, listener)
-        # An unreachable client is closed, but not at exit: daemon threads may still use its locks.
-        weakref.finalize(self, self._runtime.close, is_unreachable=True).atexit = False
+        self._runtime = Runtime(settings, holder, listener)
 
     def hold(
         self,
@@ -151,11 +130,10 @@ class Client:
             owner: A name such as a job id, by which `ticket_of` finds the lock: 1 to 44 characters,
                 without a slash. Two holds with one owner still exclude each other.
         """
-        wait = _validate.seconds("wait", wait, 0)
-        limits = Limits.parse(
-            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        terms = _terms.terms(
+            ttl, at_least, keep_after_failure, release_on_mark_failed, at_most, timeout, owner
         )
-        return Hold(self, resource, ttl, wait, limits, owner)
+        return Hold(self._runtime, _terms.lock(resource), terms, _wait(wait))
 
     def hold_slot(
         self,
@@ -178,11 +156,10 @@ class Client:
         while there is a free slot for each. A token fences only the earlier holders of its slot,
         so each slot needs its own mark in a guard.
         """
-        wait = _validate.seconds("wait", wait, 0)
-        limits = Limits.parse(
-            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        terms = _terms.terms(
+            ttl, at_least, keep_after_failure, release_on_mark_failed, at_most, timeout, owner
         )
-        return SlotHold(self, resource, slots, ttl, wait, limits, owner)
+        return Hold(self._runtime, _terms.semaphore(resource, slots), terms, _wait(wait))
 
     def hold_all(
         self,
@@ -202,11 +179,10 @@ class Client:
         It ignores duplicates, and waits for the locks in sorted order, so that two calls cannot
         deadlock. They share one wait, during which the earlier locks are held.
         """
-        wait = _validate.seconds("wait", wait, 0)
-        limits = Limits.parse(
-            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        terms = _terms.terms(
+            ttl, at_least, keep_after_failure, release_on_mark_failed, at_most, timeout, owner
         )
-        return GroupHold(self, resources, ttl, wait, limits, owner)
+        return GroupHold(self._runtime, _terms.group(resources), terms, _wait(wait))
 
     def hold_shared(
         self,
@@ -238,9 +214,11 @@ class Client:
                 " on a separate plain lock, and take the shared side inside it"
             )
             raise InvalidArgumentError("at_least", reason)
-        wait = _validate.seconds("wait", wait, 0)
-        limits = Limits.parse(None, at_most, timeout, keep_after_failure, release_on_mark_failed)
-        return SharedHold(self, resource, ttl, wait, limits, owner)
+        terms = _terms.terms(
+            ttl, None, keep_after_failure, release_on_mark_failed, at_most, timeout, None
+        )
+        target = _terms.shared_lock("shared", resource, owner)
+        return Hold(self._runtime, target, terms, _wait(wait))
 
     def hold_exclusive(
         self,
@@ -264,11 +242,11 @@ class Client:
         Avoid `at_least`, which blocks all shared holders for that time, even if this process dies
         while it waits. Give it to a separate `hold`, and take the exclusive side inside that.
         """
-        wait = _validate.seconds("wait", wait, 0)
-        limits = Limits.parse(
-            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        terms = _terms.terms(
+            ttl, at_least, keep_after_failure, release_on_mark_failed, at_most, timeout, None
         )
-        return ExclusiveHold(self, resource, ttl, wait, limits, owner)
+        target = _terms.shared_lock("exclusive", resource, owner)
+        return ExclusiveHold(self._runtime, target, terms, _wait(wait))
 
     def elect(
         self,
@@ -286,10 +264,10 @@ class Client:
 
         During an outage, the listener gets "not_acquired" as "unavailable" after each `timeout`.
         """
-        limits = Limits.parse(
-            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        terms = _terms.terms(
+            ttl, at_least, keep_after_failure, release_on_mark_failed, at_most, timeout, owner
         )
-        return Hold(self, resource, ttl, math.inf, limits, owner)
+        return Hold(self._runtime, _terms.lock(resource), terms, math.inf)
 
     def resume(
         self,
@@ -308,10 +286,10 @@ class Client:
         for a ticket that has expired or was released. After `CallFailedError` or a cancellation,
         the ticket may be used up. With access control, use the same caller as the sender.
         """
-        limits = Limits.parse(
-            at_least, at_most, timeout, keep_after_failure, release_on_mark_failed
+        terms = _terms.terms(
+            ttl, at_least, keep_after_failure, release_on_mark_failed, at_most, timeout, None
         )
-        return ResumeHold(self, ticket, ttl, limits)
+        return Hold(self._runtime, _terms.ticket(ticket), terms, 0)
 
     def release_ticket(self, ticket: str) -> bool:
         """Releases the lock of a ticket, for example if its task could not be queued.
@@ -319,22 +297,26 @@ class Client:
         Returns whether this call or an earlier one has released it. It does nothing to a ticket
         that was resumed or has expired.
         """
-        return self._run(TicketRelease(ticket, self._runtime.timeout))
+        _waiting.wait(call := self._core_for(ticket).release_ticket(ticket))
+        return call.result()
 
     async def arelease_ticket(self, ticket: str) -> bool:
         """`release_ticket` for asyncio. A cancelled call continues in the background."""
-        return await self._arun(TicketRelease(ticket, self._runtime.timeout))
+        await finished(call := self._core_for(ticket).release_ticket(ticket))
+        return call.result()
 
     def renew_ticket(self, ticket: str) -> None:
         """Keeps a ticket valid for another `keep` from now. It is safe to repeat.
 
         It raises `TicketRefusedError` as `resume` does. A failure never releases the lock.
         """
-        self._run(TicketRenewal(ticket, self._runtime.timeout))
+        _waiting.wait(call := self._core_for(ticket).renew_ticket(ticket))
+        call.result()
 
     async def arenew_ticket(self, ticket: str) -> None:
         """`renew_ticket` for asyncio. A cancelled call continues in the background."""
-        await self._arun(TicketRenewal(ticket, self._runtime.timeout))
+        await finished(call := self._core_for(ticket).renew_ticket(ticket))
+        call.result()
 
     def ticket_of(self, resource: str, owner: str) -> str | None:
         """Returns a ticket for the lock if its hold had this `owner`, and otherwise None.
@@ -343,11 +325,11 @@ class Client:
         to resume or release that ticket evicts the worker. Use a new owner for each job, or a
         repeated release can free the lock of a later one. For a semaphore, name the slot.
         """
-        return self._run(TicketSearch(resource, owner))
+        return result(self._ticket_of(resource, owner))
 
     async def aticket_of(self, resource: str, owner: str) -> str | None:
         """`ticket_of` for asyncio."""
-        return await self._arun(TicketSearch(resource, owner))
+        return await aresult(self._ticket_of(resource, owner))
 
     @overload
     def locked[**P, R](
@@ -446,15 +428,17 @@ class Client:
         It yields a `CurrentHolder`, or None if the resource is free. It never goes back in time,
         and a slow reader gets only the last change. After its first value, it outlasts outages.
         """
-        return Holders(self, resource)
+        return Holders(self._runtime, _validate.name("resource", resource))
 
     def inspect(self, resource: str) -> Inspection:
         """Returns who holds a resource. This may change before the caller uses it."""
-        return self._run(_Inspect(resource))
+        token, holder, waiters = result(self._inspect(resource))
+        return Inspection(token=token, holder=holder, waiters=waiters)
 
     async def ainspect(self, resource: str) -> Inspection:
         """`inspect` for asyncio."""
-        return await self._arun(_Inspect(resource))
+        token, holder, waiters = await aresult(self._inspect(resource))
+        return Inspection(token=token, holder=holder, waiters=waiters)
 
     def list(self, prefix: str) -> Iterator[LiveGrant]:
         """Iterates over the held locks whose names begin with `prefix`, sorted by name.
@@ -465,17 +449,31 @@ class Client:
         Args:
             prefix: Up to 160 characters. An empty prefix lists all locks.
         """
-        return (grant for read in page_reads(prefix) for grant in self._run(read))
+
+        def grants(page_token: str | None = None) -> Iterator[LiveGrant]:
+            while True:
+                page, page_token = result(self._runtime.core().list_page(prefix, page_token))
+                for resource, holder, token in page:
+                    yield LiveGrant(resource=resource, holder=holder, token=token)
+                if page_token is None:
+                    return
+
+        _validate.prefix(prefix)
+        return grants()
 
     def alist(self, prefix: str) -> AsyncIterator[LiveGrant]:
         """`list` for `async for`."""
 
-        async def grants(reads: Iterator[PageRead]) -> AsyncIterator[LiveGrant]:
-            for read in reads:
-                for grant in await self._arun(read):
-                    yield grant
+        async def grants(page_token: str | None = None) -> AsyncIterator[LiveGrant]:
+            while True:
+                page, page_token = await aresult(self._runtime.core().list_page(prefix, page_token))
+                for resource, holder, token in page:
+                    yield LiveGrant(resource=resource, holder=holder, token=token)
+                if page_token is None:
+                    return
 
-        return grants(page_reads(prefix))
+        _validate.prefix(prefix)
+        return grants()
 
     def admit(self, token: Token, *, once: bool = False) -> None:
         """Presents a lease or a `Fence` to the cluster's guard register, which raises its mark.
@@ -492,14 +490,11 @@ class Client:
             ForeignTokenError: The token is of another issuer.
             CallFailedError: The call has failed, or the cluster has never issued the token.
         """
-        require_waiting()
-        with admitting(self._runtime, token, once) as result:
-            result.wait()
+        result(self._admit(token, once))
 
     async def aadmit(self, token: Token, *, once: bool = False) -> None:
         """`admit` for asyncio. A cancelled call may have raised the mark."""
-        with admitting(self._runtime, token, once) as result:
-            await result.await_done()
+        await aresult(self._admit(token, once))
 
     def close(self) -> None:
         """Withdraws all requests, and stops running work: blocks, and holds from `acquire`.
@@ -512,16 +507,13 @@ class Client:
         The minimum holds of finished jobs stay. It waits for as long as the cluster completes its
         releases. After about `timeout` without a response, it gives up, and logs what is left.
         """
-        closed = self._runtime.close(own_blocks(blocks_thread=True))
-        while True:
-            began = _clock.monotonic()
-            closed.wait(2 * self._runtime.timeout + _CLOSE_MARGIN)
-            if closed.is_done() or self._runtime.cleanup_answered_at() <= began:
-                return
+        if call := self._runtime.close(blocks_thread=True):
+            _waiting.wait(call)
 
     async def aclose(self) -> None:
         """`close` for asyncio."""
-        await finish(self._runtime.close(own_blocks(blocks_thread=False)))
+        if call := self._runtime.close(blocks_thread=False):
+            await finished(call)
 
     def __enter__(self) -> Client:
         return self
@@ -544,24 +536,27 @@ class Client:
     def __reduce__(self) -> NoReturn:
         raise TypeError("a Client cannot be pickled; create one in the other process")
 
-    def _run[R](self, operation: Operation[R]) -> R:
-        require_waiting()
-        self._runtime.start(operation)
-        operation.result.wait()
-        return operation.result.get()
+    def _core_for(self, ticket: str) -> Core:
+        """Refuses a damaged ticket before the client starts."""
+        _terms.ticket(ticket)
+        return self._runtime.core()
 
-    async def _arun[R](self, operation: Operation[R]) -> R:
-        self._runtime.start(operation)
-        await operation.result.await_done()
-        return operation.result.get()
+    def _ticket_of(self, resource: str, owner: str) -> Call[str | None]:
+        arguments = _validate.name("resource", resource), _validate.owner(owner)
+        return self._runtime.core().ticket_of(*arguments)
+
+    def _inspect(self, resource: str) -> Call[tuple[int | None, str | None, int]]:
+        _validate.name("resource", resource)
+        return self._runtime.core().inspect(resource)
+
+    def _admit(self, token: Token, once: bool) -> Call[object]:
+        fence = to_fence(token, "token")
+        if fence.issuer is None:
+            raise MissingIssuerError("issuer", "the token has none, and the register needs it")
+        if not isinstance(once, bool):
+            raise InvalidArgumentError("once", f"must be a bool, not {type(once).__name__}")
+        return self._runtime.core().admit(fence.token, fence.resource, fence.issuer, once)
 
 
-class _Inspect(Operation[Inspection]):
-    def __init__(self, resource: str) -> None:
-        super().__init__()
-        self._request = InspectRequest(resource=_validate.name("resource", resource))
-
-    async def work(self, services: Services) -> None:
-        response, _ = await services.calls.call(lambda: self._request)
-        token, holder = response.grant.token.value or None, response.grant.holder or None
-        self.result.set(Inspection(token=token, holder=holder, waiters=response.queue))
+def _wait(wait: Duration) -> float:
+    return _validate.seconds("wait", wait, 0)

@@ -11,7 +11,7 @@ from typing import Any
 from ._errors import FencepostError, InvalidArgumentError, NotAcquiredError
 from ._hold import Hold
 from ._lease import Lease
-from ._threads import logger
+from ._log import logger
 
 _lease: ContextVar[Lease] = ContextVar("fencepost.lease")
 

@@ -1,11 +1,9 @@
 """The errors of the client. Pickle and Celery make each one again from its `args`."""
 
-import copy
 from typing import Literal
 
 CLOSED = "the client is closed"
 # CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, ABORTED, INTERNAL and UNAVAILABLE.
-# The guards use this module, and do not import gRPC.
 _TEMPORARY_CODES = (1, 2, 4, 8, 10, 13, 14)
 
 LossCause = Literal[
@@ -113,9 +111,6 @@ class LeaseLostError(FencepostError):
 class CallFailedError(FencepostError):
     """A call to the cluster failed. `code` is the number of its last gRPC status, if it has one."""
 
-    _is_outage = False
-    _is_limit = False
-
     def __init__(
         self, message: str, code: int | None = None, can_have_had_effect: bool = True
     ) -> None:
@@ -135,18 +130,3 @@ class ClientClosedError(FencepostError):
     """The client is closed."""
 
     can_have_had_effect = True
-
-
-def temporary_failure(message: str) -> CallFailedError:
-    """Returns a temporary error that has no gRPC status."""
-    error = CallFailedError(message)
-    error.is_temporary = True
-    return error
-
-
-def with_effect(error: Exception, can_have_had_effect: bool) -> Exception:
-    """Returns the error for one caller. Several may share its cause, but not its effect."""
-    if isinstance(error, CallFailedError | HoldCancelledError | ClientClosedError):
-        error = copy.copy(error)
-        error.can_have_had_effect = can_have_had_effect
-    return error

@@ -2,10 +2,10 @@
 
 from collections.abc import Callable
 
+from ._core import resources_of_shared_lock
 from ._errors import LeaseLostError
 from ._lease import Lease
-from ._limits import Duration
-from ._shared_names import SharedNames
+from ._terms import Duration
 from .guard._exclusive import ExclusiveFences
 from .guard._fence import Fence
 
@@ -16,19 +16,20 @@ class ExclusiveLease(ExclusiveFences):
     It has no `token` or `headers`, because a single mark would not fence the shared holders.
     """
 
-    def __init__(self, names: SharedNames, lease: Lease) -> None:
-        self._names = names
+    def __init__(self, name: str, lease: Lease) -> None:
+        self._name = name
         self._lease = lease
 
     @property
     def name(self) -> str:
         """The name of the shared lock."""
-        return self._names.name
+        return self._name
 
     def fences(self) -> list[Fence]:
         """Returns 257 fences for plain SQL. Raise all marks in this order, in one transaction."""
-        token, issuer = self._lease.token, self._lease.issuer or None
-        return [Fence(token=token, resource=r, issuer=issuer) for r in self._names.resources()]
+        token, issuer = self._lease.token, self._lease.issuer
+        resources = resources_of_shared_lock(self._name)
+        return [Fence(token=token, resource=resource, issuer=issuer) for resource in resources]
 
     def check(self) -> None:
         """Raises `LeaseLostError` if the lease has ended. It does not contact the cluster."""

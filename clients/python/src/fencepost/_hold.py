@@ -1,25 +1,24 @@
-"""The context managers that start an acquisition in the client's thread, and wait for it."""
+"""The context managers that hold locks during a block."""
 
 import asyncio
-import threading
+import math
 import warnings
-import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from datetime import timedelta
+from contextlib import suppress
+from typing import Any
 
-from . import _clock, _operation, _settings, _validate
-from ._blocks import enter_block
-from ._errors import HoldCancelledError, LeaseLostError, with_effect
-from ._holding import Holding, SingleHolding, Terms
-from ._lease import Grant, Lease
-from ._limits import Duration, Limits
-from ._loss import FORKED
-from ._owner import parse_owner
-from ._promise import Promise
-from ._runtime import ParentClient
-from ._threads import can_wait, require_waiting
+from . import _deadlock, _failures
+from ._core import Call, Core, Held
+from ._errors import NotAcquiredError
+from ._exclusive_lease import ExclusiveLease
+from ._holding import Holding, Holdings
+from ._lease import Lease
+from ._lease_group import LeaseGroup
+from ._log import logger
+from ._runtime import Runtime
+from ._terms import Target, Terms
+from ._waiting import finished, wait
 from .guard._locked_marks import current_caller
 
 _NOT_ENTERED = (
@@ -27,37 +26,28 @@ _NOT_ENTERED = (
     " use it in `with` or `async with` or call its `acquire`,"
     " and use `Client.locked` as a decorator"
 )
+_MISSED_TURN = "the wait for %s has ended while this interpreter or its event loop was blocked"
+_NESTED = "this client already holds %s; holds are not reentrant"
 
 
 class BaseHold[T](ABC):
     """Holds locks during one block, which gets a `T`."""
 
-    _grants: list[Grant]
-    _leases: list[weakref.ref[Lease]]
-    _is_unused = False  # stays false if the constructor fails
+    _grants: list[tuple[int, str, str, str]]
+    # The present request, or the work. Its call is set while it has not finished.
+    _holding: Holding | None = None
+    _request: Call[object] | None = None
+    _is_entered = False
+    _is_cancelled = False
+    _is_unused = True
 
-    def __init__(
-        self,
-        client: ParentClient,
-        name: str,
-        ttl: float | timedelta | None,
-        wait: float,
-        limits: Limits | None = None,
-        owner: str | None = None,
-    ) -> None:
-        self._client = client  # keeps it from being closed as unreachable
-        self._runtime = client._runtime
-        self._name = name
-        self._holder_start = client._holder if owner is None else parse_owner(owner)
-        self._limits = limits or Limits()
-        self._ttl = self._limits.choose_ttl(ttl)
-        self._wait = wait
-        self._timeout = self._limits.timeout or self._runtime.timeout
+    def __init__(self, runtime: Runtime, target: Target, terms: Terms, wait: float) -> None:
+        self._runtime = runtime
+        self._target = target
+        self._terms = terms
+        self._wait = wait  # infinite for an election
         # Has an item from the start of the block until the first release. `pop` is atomic.
-        self._unreleased: dict[None, bool] = {}
-        self._acquisition: Holding | None = None
-        self._cancelled = False
-        self._is_unused = True
+        self._unreleased: dict[None, Holding] = {}
 
     def __bool__(self) -> bool:
         # This is no error, because programs may test a variable that is a hold or None.
@@ -65,16 +55,14 @@ class BaseHold[T](ABC):
         return True
 
     def __del__(self) -> None:
-        self._warn_if_unused()
+        if self._is_unused:
+            self._warn_if_unused()
 
     def _warn_if_unused(self) -> None:
-        if self._is_unused and not self._cancelled:
+        if self._is_unused and not self._is_cancelled:
             self._is_unused = False
-            warnings.warn(_NOT_ENTERED.format(self._name), RuntimeWarning, stacklevel=3)
-
-    @abstractmethod
-    def _holding(self, terms: Terms) -> Holding:
-        """Returns what acquires the locks."""
+            message = _NOT_ENTERED.format(", ".join(self._target.names))
+            warnings.warn(message, RuntimeWarning, stacklevel=3)
 
     @abstractmethod
     def _value(self, leases: list[Lease]) -> T:
@@ -82,17 +70,9 @@ class BaseHold[T](ABC):
 
     def cancel(self) -> None:
         """Makes `with` raise `HoldCancelledError`, unless it has the lock. For other threads."""
-
-        def stop_waiting() -> None:
-            if acquisition := self._acquisition:
-                if acquisition.result.is_done():
-                    acquisition.hurry(self._patience(asyncio.CancelledError))
-                else:
-                    acquisition.stop(self._cancellation(), _operation.CANCELLED_SECONDS)
-                    self._runtime.start_now(acquisition)
-
-        self._cancelled = True
-        self._runtime.call(stop_waiting)
+        self._is_cancelled = True
+        if holding := self._holding:
+            holding.held.cancel()
 
     def acquire(self) -> T:
         """Does what entering `with` does. A busy lock raises `NotAcquiredError`.
@@ -126,145 +106,120 @@ class BaseHold[T](ABC):
         return await self._aenter(has_block=True)
 
     def _enter(self, *, has_block: bool) -> T:
-        self._is_unused = False
-        require_waiting()
-        acquisition = self._prepare(has_block)
+        self._prepare(has_block)
         try:
-            self._start(acquisition).wait()
-            return self._begin(acquisition, None, has_block)
+            for call in self._acquisition():
+                wait(call)
+            return self._begin(None, has_block)
         except BaseException:
-            self._abandon(acquisition).wait(_operation.CANCELLED_SECONDS)
+            if cleanup := self._abandon():
+                wait(cleanup)
             raise
 
     async def _aenter(self, *, has_block: bool) -> T:
-        self._is_unused = False
-        acquisition = self._prepare(has_block)
+        self._prepare(has_block)
         try:
-            await self._start(acquisition).await_done()
-            return self._begin(acquisition, asyncio.get_running_loop(), has_block)
+            for call in self._acquisition():
+                await finished(call)
+            return self._begin(asyncio.get_running_loop(), has_block)
         except BaseException as error:
-            stopped = self._abandon(acquisition)
-            if isinstance(error, asyncio.CancelledError):
-                await finish(stopped)
+            if (cleanup := self._abandon()) and isinstance(error, asyncio.CancelledError):
+                await finished(cleanup)
             raise
 
     def __exit__(
         self, error_type: type[BaseException] | None, error: BaseException | None = None, *_: object
     ) -> None:
-        if not self._unreleased.pop(None, False):
-            return
-        patience, is_success = self._patience(error_type), error_type is None or _is_success(error)
-        loss, released = self._release(patience, is_success)
-        released.wait(patience)
-        if is_success:
-            self._raise_loss(loss, error)
+        if holding := self._unreleased.pop(None, None):
+            is_success = error_type is None or _is_success(error)
+            if release := _release(holding, error_type, is_success):
+                wait(release)
+            if is_success:
+                _raise_loss(holding.held, release, error)
 
     async def __aexit__(
         self, error_type: type[BaseException] | None, error: BaseException | None = None, *_: object
     ) -> None:
-        if not self._unreleased.pop(None, False):
-            return
-        patience, is_success = self._patience(error_type), error_type is None or _is_success(error)
-        loss, released = self._release(patience, is_success)
-        await finish(released)
-        if is_success:
-            self._raise_loss(loss, error)
+        if holding := self._unreleased.pop(None, None):
+            is_success = error_type is None or _is_success(error)
+            if release := _release(holding, error_type, is_success):
+                with suppress(RuntimeError):  # The garbage collector has no event loop.
+                    await finished(release)
+            if is_success:
+                _raise_loss(holding.held, release, error)
 
-    def _patience(self, error_type: type[BaseException] | None) -> float:
-        """Returns how long the end of the block waits for the release."""
-        if self._cancelled or error_type in (asyncio.CancelledError, KeyboardInterrupt):
-            # A retry that comes before this release would find the minimum, and be skipped.
-            frees_retry = self._limits.at_least and not self._limits.keep_after_failure
-            return self._timeout if frees_retry else _operation.CANCELLED_SECONDS
-        if error_type is GeneratorExit:  # The garbage collector may have interrupted other work.
-            return min(_operation.FAILED_SECONDS, self._timeout)
-        return self._timeout
-
-    def _raise_loss(self, loss: LeaseLostError | None, end: BaseException | None) -> None:
-        if end is not None and loss and loss.reason == FORKED.message:
-            return  # A forked child exits through the block of its parent, which reports the job.
-        if loss := loss or (self._acquisition.eviction() if self._acquisition else None):
-            raise loss
-
-    def _prepare(self, has_block: bool) -> Holding:
-        if self._acquisition:
+    def _prepare(self, has_block: bool) -> None:
+        self._is_unused = False
+        if self._is_entered:
             raise RuntimeError("a Hold can be entered only once; call Client.hold again")
         if not has_block:
-            self._limits.check_without_block()
-        # The name is made only now: forked copies of this object must not share it.
-        holder = _settings.unique_holder(self._holder_start)
-        caller, thread = current_caller(), threading.get_ident()
-        limits = self._limits.copy()
-        terms = Terms(holder, self._ttl, self._wait, limits, caller, thread)
-        acquisition = self._holding(terms)
-        if self._cancelled:
-            self._runtime.report_unstarted(acquisition, self._cancellation())
-            raise with_effect(self._cancellation(), False)
-        self._acquisition, acquisition.client = acquisition, self._client
-        return acquisition
+            self._terms.check_without_block()
+        self._is_entered = True
 
-    def _start(self, acquisition: Holding) -> Promise[list[Grant]]:
-        self._runtime.start(acquisition)
-        if self._cancelled:  # A concurrent `cancel` may have found nothing to stop.
-            self.cancel()
-        return acquisition.result
+    def _acquisition(self) -> Iterator[Call[Any]]:
+        """Yields the calls that the caller must wait for, and ends when it has the locks."""
+        (core, holdings), target, rest = self._runtime.started(), self._target, self._wait
+        if rest == math.inf and (outer := holdings.outer_resource(target, target.names[0])):
+            logger.warning(f"an election waits for its own caller: {_NESTED}", outer)
+        has_missed_turn = False
+        while True:
+            may_deadlock = rest > _deadlock.DEADLOCK_SECONDS and self._blocked_resources()
+            wait = _deadlock.DEADLOCK_SECONDS if may_deadlock else rest
+            held, request = core.hold(target, self._terms, wait, self._is_cancelled)
+            try:
+                holding = self._holding = holdings.add(held)
+            except BaseException:  # Ctrl-C
+                held.abandon()
+                raise
+            self._request = request
+            if self._is_cancelled:  # A concurrent `cancel` may have found nothing to stop.
+                held.cancel()
+            yield request
+            self._request = None
+            try:
+                request.result()
+                if grants := held.start():
+                    self._grants = grants
+                    return
+                # This interpreter has hung, so the client has passed the lock to the next waiter.
+                has_missed_turn = True
+            except NotAcquiredError as error:
+                if has_missed_turn and not wait:  # The lock was free, so do not skip the job.
+                    message = _MISSED_TURN % error.resource
+                    raise _failures.failed(message, None, False, is_temporary=True) from None
+                if not may_deadlock:
+                    raise _with_own_lock(error, target, holdings) from None
+                yield from self._check_for_deadlock(core, error)
+            holding.end()
+            rest = max(rest - held.elapsed(), 0)
 
-    def _begin(
-        self, acquisition: Holding, loop: asyncio.AbstractEventLoop | None, has_block: bool
-    ) -> T:
-        self._grants = acquisition.result.get()
-        acquisition.terms.limits.started = _clock.now()
-        leases = [Lease(grant, loop, self) for grant in self._grants]
-        self._leases = list(map(weakref.ref, leases))
-        if has_block:
-            enter_block(acquisition)
-        else:
-            # The caller may pass the lock on, so its next hold need not be a nested one.
-            for grant in self._grants:
-                grant.caller = 0
-        self._unreleased[None] = True
-        return self._value(leases)
+    def _blocked_resources(self) -> list[str]:
+        return _deadlock.blocked_resources(self._target, current_caller())
 
-    @contextmanager
-    def _detaching(self, keep: Duration) -> Iterator[Promise[str]]:
-        """Starts to detach the lease. The block waits for the ticket, and then the hold is over."""
-        assert self._acquisition
-        detachment = self._acquisition.detach(_validate.seconds("keep", keep, 0.1))
-        try:
-            yield detachment.ticket
-        except BaseException:
-            detachment.is_abandoned = True
-            raise
-        finally:
-            self._runtime.stop(self._acquisition, self._cancellation(), self._timeout)
+    def _check_for_deadlock(self, core: Core, refusal: NotAcquiredError) -> Iterator[Call[Any]]:
+        # Another thread may have ended the transaction during the wait.
+        for resource in self._blocked_resources():
+            yield (inspection := core.inspect(resource))
+            token, *_ = inspection.result()
+            if token:
+                raise _deadlock.deadlocked(refusal) from None
 
-    def _abandon(self, acquisition: Holding) -> Promise[None]:
-        """Stops a hold whose block does not run, and which therefore has no minimum."""
-        acquisition.terms.limits.at_least = 0
-        return self._runtime.stop(acquisition, self._cancellation(), _operation.CANCELLED_SECONDS)
+    def _begin(self, loop: asyncio.AbstractEventLoop | None, has_block: bool) -> T:
+        holding, grants = self._holding, self._grants
+        assert holding
+        holding.loop = loop
+        holding.begin_work(self._target, [grant[1] for grant in grants], has_block)
+        value = self._value([Lease(holding, index, grant) for index, grant in enumerate(grants)])
+        self._unreleased[None] = holding
+        return value
 
-    def _release(
-        self, patience: float, is_success: bool
-    ) -> tuple[LeaseLostError | None, Promise[None]]:
-        assert self._acquisition
-        try:
-            losses = [grant.unwanted_loss() for grant in self._grants]
-            if not is_success or any(losses):
-                self._acquisition.terms.limits.has_failed = True
-            # This comes second, because the client's thread may already be cleaning up.
-            self._acquisition.terms.limits.has_finished = True
-            for grant, loss in zip(self._grants, losses, strict=True):
-                if not loss:
-                    grant.end()
-        finally:
-            released = self._runtime.stop(self._acquisition, self._cancellation(), patience)
-        for reference in self._leases:
-            if lease := reference():
-                lease._hold = None
-        return next(filter(None, losses), None), released
-
-    def _cancellation(self) -> HoldCancelledError:
-        return HoldCancelledError(f"the hold of {self._name} was cancelled")
+    def _abandon(self) -> Call[object] | None:
+        """Ends a hold whose block does not run. Returns a call that waits for its cleanup."""
+        if not (holding := self._holding):
+            return None
+        cleanup = holding.held.abandon()
+        holding.end()
+        return cleanup or self._request
 
 
 class Hold(BaseHold[Lease]):
@@ -280,22 +235,56 @@ class Hold(BaseHold[Lease]):
     Holds are not reentrant. One that is never entered locks nothing, and gives a `RuntimeWarning`.
     """
 
-    def __init__(
-        self,
-        client: ParentClient,
-        resource: str,
-        ttl: float | timedelta | None,
-        wait: float,
-        limits: Limits | None = None,
-        owner: str | None = None,
-    ) -> None:
-        super().__init__(client, _validate.name("resource", resource), ttl, wait, limits, owner)
-
-    def _holding(self, terms: Terms) -> Holding:
-        return SingleHolding([self._name], terms)
-
     def _value(self, leases: list[Lease]) -> Lease:
         return leases[0]
+
+
+class GroupHold(BaseHold[LeaseGroup]):
+    """Like `Hold`, but entering returns a `LeaseGroup`. `Client.hold_all` creates it.
+
+    If a lock is not acquired, or is lost before the block starts, entering releases the others and
+    raises `NotAcquiredError`.
+    """
+
+    def _value(self, leases: list[Lease]) -> LeaseGroup:
+        return LeaseGroup(leases)
+
+
+class ExclusiveHold(BaseHold[ExclusiveLease]):
+    """Like `Hold`, but entering returns an `ExclusiveLease`. `Client.hold_exclusive` creates it."""
+
+    def _value(self, leases: list[Lease]) -> ExclusiveLease:
+        return ExclusiveLease(self._target.names[0], leases[0])
+
+
+def _with_own_lock(error: NotAcquiredError, target: Target, holdings: Holdings) -> NotAcquiredError:
+    """Adds to an error that this client holds the busy resource, if it does."""
+    if outer := holdings.outer_resource(target, error.resource):
+        remark = _NESTED % outer
+    elif own := holdings.own_resource(target, error.resource):
+        remark = f"another hold of this client has {own}"
+    else:
+        return error
+    return NotAcquiredError(error.resource, error.holder, message=f"{error}; {remark}")
+
+
+def _release(
+    holding: Holding, error_type: type[BaseException] | None, is_success: bool
+) -> Call[object] | None:
+    """Returns no call after a detach, and in a forked child."""
+    if error_type and not issubclass(error_type, Exception | SystemExit):
+        holding.held.cancel()  # The work was interrupted, so its caller waits only briefly.
+    release = holding.held.release(not is_success)
+    holding.end()
+    return release
+
+
+def _raise_loss(held: Held, release: Call[object] | None, end: BaseException | None) -> None:
+    # A forked child exits through the block of its parent, which reports the job.
+    if (release or end is None) and (loss := held.loss(None)):
+        raise loss
+    if release:
+        release.result()  # Only the cluster's response may show the loss.
 
 
 def _is_success(error: BaseException | None) -> bool:
@@ -304,10 +293,3 @@ def _is_success(error: BaseException | None) -> bool:
         return error.code in (None, 0)
     # click and typer end a command with an exception named Exit, also after a success.
     return type(error).__name__ == "Exit" and getattr(error, "exit_code", None) == 0
-
-
-async def finish(cleanup: Promise[None]) -> None:
-    """Waits for a cleanup. The client's thread limits this, because tests freeze other loops."""
-    if not cleanup.is_done() and can_wait():
-        with suppress(RuntimeError):  # The garbage collector ends a coroutine without its loop.
-            await cleanup.await_done()

@@ -1,12 +1,11 @@
 """The leases of several resources that are held together."""
 
-import threading
 from collections.abc import Callable, Iterator, Mapping
 
-from . import _validate
+from . import _callbacks
 from ._errors import LeaseLostError
 from ._lease import Lease
-from ._limits import Duration
+from ._terms import Duration
 
 
 class LeaseGroup(Mapping[str, Lease]):
@@ -18,6 +17,7 @@ class LeaseGroup(Mapping[str, Lease]):
 
     def __init__(self, leases: list[Lease]) -> None:
         self._leases = {lease.resource: lease for lease in leases}
+        self._first = leases[0]
 
     def __getitem__(self, resource: str) -> Lease:
         return self._leases[resource]
@@ -36,23 +36,15 @@ class LeaseGroup(Mapping[str, Lease]):
     def move_at_most(self, at_most: Duration) -> None:
         """Like `Lease.move_at_most`. All leases of the group have one maximum."""
         self.check()
-        next(iter(self.values())).move_at_most(at_most)
+        self._first.move_at_most(at_most)
 
     def mark_failed(self) -> None:
         """Like `Lease.mark_failed`. It applies to all leases of the group."""
-        next(iter(self.values())).mark_failed()
+        self._first.mark_failed()
 
     def on_lost(self, callback: Callable[[LeaseLostError], object]) -> None:
         """Like `Lease.on_lost`: calls `callback` once, for the first lease that is lost."""
-        _validate.callback(callback)
-        first = threading.Lock()
-
-        def once(loss: LeaseLostError) -> None:
-            if first.acquire(blocking=False):
-                callback(loss)
-
-        for lease in self.values():
-            lease.on_lost(once)
+        _callbacks.on_lost(self._first._holding, None, callback)
 
     def remaining(self) -> float:
         """Returns the smallest `Lease.remaining` of the group."""
@@ -60,8 +52,7 @@ class LeaseGroup(Mapping[str, Lease]):
 
     def running_out(self, notice: Duration, callback: Callable[[], object]) -> Callable[[], None]:
         """Like `Lease.running_out`: calls `callback` once, for the first lease that runs out."""
-        grants = [lease._grant for lease in self.values()]
-        return next(iter(self.values()))._running_out(grants, notice, callback)
+        return _callbacks.running_out(self._first._holding, None, notice, callback)
 
     def __repr__(self) -> str:
         return f"<LeaseGroup of {list(self.values())}>"

@@ -3,18 +3,16 @@
 import getpass
 import os
 import re
-import secrets
 import socket
 from collections.abc import Iterable
-from dataclasses import dataclass
 from datetime import timedelta
-from functools import cache
+from pathlib import Path
+from typing import NamedTuple
 
 from . import _validate
-from ._credentials import CredentialFiles, File
 from ._errors import InvalidArgumentError
 
-HOLDER_START_CHARS_MAX = 44
+File = str | os.PathLike[str]
 
 _DEV_ENDPOINTS = "127.0.0.1:7100,127.0.0.1:7101,127.0.0.1:7102"
 _ENDPOINT = re.compile(r"(?:https?://)?([\w.-]{1,253}|\[[\da-fA-F:.]+\]):(\d{1,5})/?", re.ASCII)
@@ -28,14 +26,16 @@ _UNITS = {
 _DURATION_PART = rf"(\d+(?:\.\d+)?) *({'|'.join(_UNITS)})(?![a-z]) *"
 
 
-@dataclass(frozen=True)
-class Settings:
+class Remote(NamedTuple):
+    """How to reach a real cluster."""
+
     endpoints: list[str]
-    timeout: float
     cluster_id: str | None
-    credentials: CredentialFiles | None
-    follow_members: bool = True
-    is_in_memory: bool = False
+    follow_members: bool
+    single_calls: bool
+    ca: Path | None
+    certificate: tuple[Path, Path] | None  # with its key
+    access_token_file: Path | None
 
 
 def _variable(field: str) -> str | None:
@@ -87,15 +87,15 @@ def cluster_id(given: str | None) -> str | None:
     return text and text.lower()
 
 
-def follow_members(given: bool | None) -> bool:
+def switch(field: str, given: bool | None, *, default: bool) -> bool:
     if given is None:
-        text = _variable("follow_members") or "true"
+        text = _variable(field) or str(default)
         if text.lower() not in ("true", "1", "false", "0"):
-            reason = f"FENCEPOST_FOLLOW_MEMBERS must be true, 1, false or 0, not {_shown(text)}"
-            raise InvalidArgumentError("follow_members", reason)
+            reason = f"FENCEPOST_{field.upper()} must be true, 1, false or 0, not {_shown(text)}"
+            raise InvalidArgumentError(field, reason)
         return text.lower() in ("true", "1")
     if not isinstance(given, bool):
-        raise InvalidArgumentError("follow_members", f"must be a bool, not {type(given).__name__}")
+        raise InvalidArgumentError(field, f"must be a bool, not {type(given).__name__}")
     return given
 
 
@@ -104,25 +104,33 @@ def holder(given: str | None) -> str | None:
     return None if text is None else _validate.name("holder", text, _validate.NAME_CHARS_MAX)
 
 
-def unique_holder(start: str | None) -> str:
-    """Returns a new name of at most 55 characters. Access control needs the other 25."""
-    start = start or _process_name(os.getpid())
-    return f"{start[:HOLDER_START_CHARS_MAX]}:{secrets.token_hex(5)}"
-
-
-@cache
-def _process_name(pid: int) -> str:
+def process_name() -> str:
+    """Returns the default start of holder names."""
     try:
         user = getpass.getuser()
     except KeyError, OSError:  # The user of a container may have no name.
         user = "unknown"
-    return re.sub(r"[^\w@:.-]", "", f"{user:.16}@{socket.gethostname():.16}:{pid}")
+    return re.sub(r"[^\w@:.-]", "", f"{user:.16}@{socket.gethostname():.16}:{os.getpid()}")
 
 
 def credentials(
     ca: File | None, cert: File | None, key: File | None, access_token_file: File | None
-) -> CredentialFiles | None:
-    given = {"ca": ca, "cert": cert, "key": key, "access_token_file": access_token_file}
-    paths = {field: _variable(field) if path is None else path for field, path in given.items()}
-    files = {field: path for field, path in paths.items() if path is not None}
-    return CredentialFiles(files) if files else None
+) -> tuple[Path | None, tuple[Path, Path] | None, Path | None]:
+    """Returns the last three fields of `Remote`."""
+    ca, cert, key = _path("ca", ca), _path("cert", cert), _path("key", key)
+    access_token_file = _path("access_token_file", access_token_file)
+    if (cert is None) != (key is None):
+        raise InvalidArgumentError("key" if cert else "cert", "set both cert and key")
+    if ca is None and (cert or access_token_file):
+        raise InvalidArgumentError("ca", "must be set to use a certificate or an access token")
+    return ca, (cert, key) if cert and key else None, access_token_file
+
+
+def _path(field: str, given: File | None) -> Path | None:
+    if (file := _variable(field) if given is None else given) is None:
+        return None
+    try:
+        # The client reads the file again later, when the working directory may be another one.
+        return Path(os.fsdecode(os.path.expanduser(file))).absolute()
+    except TypeError, ValueError:
+        raise InvalidArgumentError(field, "must be the path of a file") from None

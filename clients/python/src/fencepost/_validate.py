@@ -9,6 +9,8 @@ from ._errors import InvalidArgumentError
 RESOURCE_CHARS_MAX = 160
 NAME_CHARS_MAX = 80
 TOKEN_MAX = 2**63 - 1
+# What remains of a holder name beside its random end and the name of its caller.
+OWNER_CHARS_MAX = 44
 SECONDS_MAX = 24 * 60 * 60
 
 _NOT_ASYNC = "must not be async; pass a function that calls asyncio.run_coroutine_threadsafe"
@@ -28,6 +30,24 @@ def name(field: str, value: object, chars_max: int = RESOURCE_CHARS_MAX) -> str:
     if value != value.strip():
         raise InvalidArgumentError(field, "must not begin or end with whitespace")
     return value
+
+
+def owner(value: object) -> str:
+    text = name("owner", value, OWNER_CHARS_MAX)
+    if "/" in text:
+        raise InvalidArgumentError("owner", "must not contain a slash")
+    return text
+
+
+def ticket(value: object) -> str:
+    """Checks only that the native module can read the text."""
+    if not isinstance(value, str):
+        problem = f"must be a str, not {type(value).__name__}"
+    elif _SURROGATE.search(value):
+        problem = "must be valid Unicode"
+    else:
+        return value
+    raise InvalidArgumentError("ticket", f"{problem}; pass the text that `detach` has returned")
 
 
 def prefix(value: object) -> str:

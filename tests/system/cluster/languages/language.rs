@@ -74,16 +74,15 @@ impl Language {
     }
 
     pub(super) fn uses_streams(self) -> bool {
-        self.name != PYTHON.name && !self.has_single_calls()
+        !self.has_single_calls()
     }
 
     /// How many releases a client has in progress at a node that is near.
     pub(super) fn releases_at_once(self) -> usize {
         match self.name {
-            "rust" if self.has_single_calls() => 24,
-            "rust" => 256,
+            "rust" | "python" if self.has_single_calls() => 24,
+            "rust" | "python" => 256,
             "typescript" => 64,
-            "python" => 32,
             _ => 128,
         }
     }

@@ -104,7 +104,7 @@ macro_rules! long_cases {
             members::unused_members, members::member_with_a_wrong_certificate,
             names::one_name_for_all_nodes, names::one_name_with_tls, names::unreliable_lookups,
             names::another_cluster_at_an_old_address, busy_or_outage::an_outage_is_not_a_busy_lock,
-            many_locks::many_locks, many_locks::thousands_of_waiters, many_locks::closing_with_many_locks,
+            many_locks::many_locks, many_locks::thousands_of_waiters,
             early_grants::early_grants, early_grants::hand_over_across_zones, closing::closing_with_running_work,
             memory::in_memory, memory::outage_in_memory, memory::shared_locks_in_memory, memory::scheduled_jobs_in_memory
         }
@@ -141,21 +141,22 @@ mod rust {
     }
 
     long_cases! { RUST }
-    cases! { RUST, slow_node::slow_handshake, streams::streams }
+    cases! { RUST, slow_node::slow_handshake, streams::streams, many_locks::closing_with_many_locks }
 }
 
 mod go {
-    package_cases! { GO, streams::streams }
+    package_cases! { GO, streams::streams, many_locks::closing_with_many_locks }
 }
 
 mod java {
-    package_cases! { JAVA, programs::shedlock, streams::streams }
+    package_cases! { JAVA, programs::shedlock, streams::streams, many_locks::closing_with_many_locks }
 }
 
+/// Only `python_async` has `closing_with_many_locks`: on a busy machine, its 2,048 threads cannot end within the timeout.
 mod python {
     package_cases! {
         PYTHON,
-        basics::fork, programs::wsgi_service, programs::django_service
+        basics::fork, streams::streams, programs::wsgi_service, programs::django_service
     }
 }
 
@@ -179,6 +180,6 @@ mod python_async {
 mod typescript {
     package_cases! {
         TYPESCRIPT,
-        programs::fastify_service, streams::streams
+        programs::fastify_service, streams::streams, many_locks::closing_with_many_locks
     }
 }

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from .. import _validate
 from .._errors import FencepostError, InvalidArgumentError
-from .._threads import log_error
+from .._log import logger
 from ._driver_errors import is_missing_savepoint
 from ._errors import ForeignTokenError, MissingIssuerError, without_resource
 from ._fence import ISSUER, RESOURCE, TOKEN, Fence, StaleTokenError, parse_headers
@@ -130,8 +130,8 @@ class Contract:
             result, message = rejection.result, rejection.message
         try:
             _validate.sync_result("observe", self._observe(result, request, message))
-        except Exception as error:
-            log_error("the callback `observe` has failed", error=error)
+        except Exception:
+            logger.exception("the callback `observe` has failed")
         return None
 
     def _require_fence(

@@ -33,3 +33,10 @@ def record_locked(marks: Marks, transaction: object) -> None:
 def has_locked(caller: int, resource: str) -> bool:
     transaction = _transactions.get((caller, resource))
     return transaction is not None and transaction.is_active
+
+
+def has_locked_under(caller: int, prefix: str) -> bool:
+    return any(
+        owner == caller and resource.startswith(prefix) and has_locked(owner, resource)
+        for owner, resource in _transactions.copy()
+    )

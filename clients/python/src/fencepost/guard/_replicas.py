@@ -7,7 +7,7 @@ reads are correct, so all other reads are only logged.
 from contextlib import closing, suppress
 from typing import Any
 
-from .._threads import logger
+from .._log import logger
 from ._errors import TransactionError
 
 # Since MariaDB 12, `read_only` is a word.
