@@ -157,6 +157,11 @@ impl Completer {
         }
     }
 
+    /// Whether an event loop or a greenlet waits for the call, instead of a thread.
+    pub(crate) fn has_port(&self) -> bool {
+        !locked(&self.shared.state).ports.is_empty()
+    }
+
     /// Waits until Python takes the result or cancels the call, and returns true in the first case.
     pub(crate) async fn is_wanted(&self) -> bool {
         *self.shared.is_wanted.wait().await

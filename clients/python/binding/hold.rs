@@ -1,7 +1,7 @@
 //! One hold, from its request to its release. Python's threads and the client's task share its [`Stage`].
 
 use std::mem;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -26,6 +26,11 @@ const COLLECTION_WAIT: Duration = Duration::from_secs(2);
 
 /// An earlier grant needs no such limit: the interpreter ran a moment ago, so it is like a holder that hangs.
 const LONG_WAIT: Duration = Duration::from_millis(250);
+
+thread_local! {
+    /// The number of holds whose work has started in this thread. It stands still while the thread's event loop hangs.
+    static STARTED_HOLDS: Arc<AtomicU64> = Arc::default();
+}
 
 enum Stage {
     Acquiring,
@@ -83,6 +88,8 @@ impl Work {
 struct Shared {
     stage: Mutex<Stage>,
     cancelled: SetOnce<()>,
+    /// [`STARTED_HOLDS`] of the thread that has made the request.
+    started_in_thread: Arc<AtomicU64>,
 }
 
 impl Shared {
@@ -103,10 +110,11 @@ impl Shared {
         };
         let failure = match result.map(|locks| self.grant(locks, &engine)) {
             Ok(true) => {
+                let is_in_loop = call.has_port();
                 call.finish(Ok(()));
                 drop(engine);
                 if request.can_queue && BootClock.now().since(began) > LONG_WAIT {
-                    self.give_back_unless_collected().await;
+                    self.give_back_unless_collected(is_in_loop).await;
                 }
                 return;
             }
@@ -143,8 +151,8 @@ impl Shared {
         is_wanted
     }
 
-    /// An interpreter that starts other work is only busy, and keeps the grant.
-    async fn give_back_unless_collected(&self) {
+    /// An event loop or an interpreter that starts other work is only busy, and keeps the grant.
+    async fn give_back_unless_collected(&self, is_in_loop: bool) {
         let mut earlier = None;
         loop {
             {
@@ -152,7 +160,10 @@ impl Shared {
                 let Stage::Granted(work) = &*stage else {
                     return;
                 };
-                let started = work.engine.started_holds.load(Ordering::Relaxed);
+                let started = match is_in_loop {
+                    true => self.started_in_thread.load(Ordering::Relaxed),
+                    false => work.engine.started_holds.load(Ordering::Relaxed),
+                };
                 if earlier.replace(started) == Some(started)
                     && let Stage::Granted(work) = mem::replace(&mut *stage, Stage::Missed)
                 {
@@ -224,6 +235,7 @@ impl Held {
         let shared = Arc::new(Shared {
             stage: Mutex::new(Stage::Acquiring),
             cancelled: SetOnce::new_with(is_cancelled.then_some(())),
+            started_in_thread: STARTED_HOLDS.with(Arc::clone),
         });
         let held = Self::new(Arc::clone(&shared), terms.frees_retry());
         let call = engine.task(|engine, completer| shared.acquire(request, engine, completer));
@@ -306,6 +318,7 @@ impl Held {
         let shared = Shared {
             stage: Mutex::new(Stage::Ended(vec![Loss::UNPICKLED])),
             cancelled: SetOnce::new(),
+            started_in_thread: Arc::default(),
         };
         Ok(Self {
             resources: OnceLock::from(vec![parse("resource", resource)?]),
@@ -327,6 +340,7 @@ impl Held {
             _ => return Err(Failure::Closed { has_effect: true }),
         };
         work.engine.started_holds.fetch_add(1, Ordering::Relaxed);
+        STARTED_HOLDS.with(|count| count.fetch_add(1, Ordering::Relaxed));
         work.locks.restart_work();
         let locks = work.locks.locks();
         self.resources

@@ -97,14 +97,18 @@ impl Reader {
 
 #[pymethods]
 impl Reader {
-    /// The result is a list of messages. It is empty only at the end.
+    /// The result is a list of messages. It is empty only at the end, or if another reader takes over.
     fn read(&self) -> Call {
         let Some(inbox) = self.0.get() else {
             return Call::finished(Vec::<Message>::new());
         };
         let (call, completer) = Call::new();
         let mut state = locked(&inbox.state);
-        (state.reader, state.is_reader_busy) = (Some(completer), false);
+        // Each import of the package starts a reader of the log.
+        if let Some(mut earlier) = state.reader.replace(completer) {
+            earlier.finish(Ok(Vec::<Message>::new()));
+        }
+        state.is_reader_busy = false;
         state.serve_reader();
         inbox.emptied.notify_all();
         call

@@ -52,6 +52,28 @@ def test_waiter_whose_interpreter_hangs_lets_the_next_one_pass(
     asyncio.run(main())
 
 
+def test_other_threads_do_not_hide_a_loop_that_hangs(memory, client, observer, background):
+    def work_until(future):
+        while not future.done():
+            with client.hold("other"):
+                time.sleep(0.05)
+
+    async def main():
+        first = asyncio.create_task(client.hold("r", wait=PATIENCE).aacquire())
+        await asyncio.to_thread(eventually, lambda: client.inspect("r").waiters == 1)
+        second = background((other := observer.hold("r", wait=PATIENCE)).acquire)
+        background(lambda: work_until(second))
+        eventually(lambda: client.inspect("r").waiters == 2)
+        time.sleep(0.3)  # noqa: ASYNC251
+        memory.revoke("r")
+        token = second.result(PATIENCE / 2).token
+        other.release()
+        assert (await first).token > token
+
+    memory.occupy("r")
+    asyncio.run(main())
+
+
 def test_job_that_has_missed_its_turn_is_not_skipped(memory, client, observer, background):
     async def main():
         job = asyncio.create_task(client.hold("r", wait=2).aacquire())
@@ -219,6 +241,30 @@ def test_eventlet_is_refused(client, monkeypatch):
         patch.setitem(sys.modules, "eventlet.patcher", patcher)
         with pytest.raises(FencepostError, match=r"eventlet.*JSON API"), client.hold("r"):
             pass
+
+
+def test_package_can_be_imported_again():
+    printed = run_program("""
+        def readers():
+            return sum(it.name == "fencepost-log" for it in threading.enumerate())
+
+        assert not is_held(client) and readers() == 1
+        for name in [it for it in sys.modules if it.startswith("fencepost")]:
+            del sys.modules[name]
+        from fencepost.testing import MemoryCluster
+        with MemoryCluster.isolated().client() as again, again.hold("r"):
+            eventually(lambda: readers() == 1)
+    """)
+    assert printed == ""
+
+
+def test_stubs_name_their_extra():
+    code = """
+        sys.path = [it for it in sys.path if "site-packages" not in it]
+        import fencepost.v1
+    """
+    printed = run_program(code, "-S", exit_code=1)
+    assert "needs the extra `grpc`" in printed
 
 
 def test_client_loads_no_grpc_and_keeps_the_gil_as_it_is():

@@ -47,7 +47,7 @@ class InvalidArgumentError(FencepostError, ValueError):
 
 
 class NotAcquiredError(FencepostError):
-    """Another holder has `resource`. `holder` is its name, or None after a wait.
+    """Another holder has `resource`. `holder` is its name, or None if that is unknown.
 
     The error of a nested hold passes through the outer blocks, so compare `resource` with yours.
     """

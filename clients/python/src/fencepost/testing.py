@@ -53,7 +53,10 @@ class MemoryCluster:
         return self._memory().occupy(_validate.name("resource", resource), holder)
 
     def revoke(self, resource: str) -> None:
-        """Ends the grant of a resource, if it has one. The lease is lost when this returns."""
+        """Ends the grant of a resource, if it has one. The lease is lost when this returns.
+
+        A semaphore or a shared lock has several resources: pass `lease.resource`.
+        """
         self._memory().revoke(_validate.name("resource", resource))
 
     def set_available(self, available: bool) -> None:
