@@ -86,7 +86,7 @@ test("a client that is set to single calls opens no stream", BOUNDED, async (t) 
   assert.equal(pipelines.all.length, 0);
 });
 
-test("a stream carries only the first attempts of Acquire and Release, with their timeouts", BOUNDED, async (t) => {
+test("a stream carries only first attempts, also of claims, with their timeouts", BOUNDED, async (t) => {
   const { client, open, acquire, release, renew } = await stoppedCluster(t);
   const stream = await open();
   const busy = failure(status.RESOURCE_EXHAUSTED, { retry_after_ms: "1" });
@@ -97,6 +97,7 @@ test("a stream carries only the first attempts of Acquire and Release, with thei
     stream.requests.map(({ operation, timeoutMs }) => [operation.case, Number(timeoutMs)]),
     [
       ["acquire", 2 * TTL_MS],
+      ["renew", 2 * TTL_MS],
       ["release", 2 * TTL_MS],
     ],
   );

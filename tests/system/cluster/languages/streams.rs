@@ -16,7 +16,7 @@ use super::{
     commands::{LONG, NO_WAIT, token, unique},
     driver::Driver,
     fixture::Fixture,
-    language::{GO, Language},
+    language::{GO, Language, PYTHON, RUST},
     trials::{Trial, meets_deadline},
 };
 
@@ -43,6 +43,9 @@ pub(super) async fn streams(language: Language) {
     a_waiter_on_a_cut_stream_keeps_its_position(&fixture, &proxy).await;
     if language.name != GO.name {
         claims_use_the_stream(&fixture, &proxy).await;
+    }
+    if ![RUST.name, PYTHON.name].contains(&language.name) {
+        other_renewals_avoid_the_stream(&fixture, &proxy).await;
     }
     a_lease_survives_a_stalled_stream(&fixture, &proxy).await;
     a_busy_stream_ends_after_goaway(&fixture, &proxy).await;
@@ -227,6 +230,25 @@ async fn claims_use_the_stream(Fixture { driver, .. }: &Fixture, proxy: &StreamP
         match proxy.traffic().renewal_operations > before {
             true => Ok(()),
             false => Err("all claims were single calls".into()),
+        }
+    })
+    .await;
+}
+
+async fn other_renewals_avoid_the_stream(Fixture { driver, .. }: &Fixture, proxy: &StreamProxy) {
+    meets_deadline("renewals beside a stream", async || {
+        let before = proxy.traffic().renewal_operations;
+        let bursts = async {
+            for _ in 0..SHORT_TTL.as_millis() / BURST.as_millis() {
+                let burst = use_stream(driver, proxy).await;
+                driver.expect(&burst, "cycled").await;
+            }
+        };
+        lease_survives(driver, bursts).await?;
+        // A grant that comes late needs a claim.
+        match proxy.traffic().renewal_operations - before {
+            0 => Ok(()),
+            sent => Err(format!("a stream has carried {sent} renewals")),
         }
     })
     .await;
