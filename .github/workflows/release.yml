@@ -17,10 +17,10 @@ jobs:
     permissions:
       contents: read
 
-  # Only this job, `check` and `macos` run the code of dependencies, so they get no credentials.
+  # Only this job, `check`, `macos` and `python` run the code of dependencies, so they get no credentials.
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     permissions:
       contents: read
     steps:
@@ -59,6 +59,32 @@ jobs:
           path: target/dist
       - run: tools/rehearsal/macos target/dist
 
+  # The same applies to the wheels of the Python client.
+  python:
+    needs: build
+    strategy:
+      matrix:
+        system: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-26, windows-2025]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 20
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: target/dist
+      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+        with:
+          python-version: "3.15"
+      - run: python tools/rehearsal/client.py target/dist
+      - name: The same with musl
+        if: runner.os == 'Linux'
+        run: docker run --rm --volume "$PWD:/source:ro" --workdir /source python:3.15-alpine python tools/rehearsal/client.py target/dist
+
   # It also runs without a tag, because the tags already publish the Go module.
   validate-maven:
     needs: build
@@ -85,7 +111,7 @@ jobs:
   # All later jobs need this one, so its condition applies to them.
   provenance:
     if: github.event_name == 'push'
-    needs: [check, build, macos, validate-maven]
+    needs: [check, build, macos, python, validate-maven]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

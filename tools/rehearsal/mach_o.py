@@ -1,4 +1,4 @@
-"""Checks on any system what a Mac checks before it starts a program: `mach_o.py PROGRAM WHEEL`."""
+"""Checks on any system what a Mac checks before it loads a program or a module: `mach_o.py FILE WHEEL`."""
 
 import hashlib
 import struct
@@ -8,6 +8,7 @@ from pathlib import Path
 
 # From Apple's <mach-o/loader.h> and <kern/cs_blobs.h>.
 ARM64_EXECUTABLE = (0xFEEDFACF, 0x0100000C, 0, 2)
+ARM64_LIBRARY = (0xFEEDFACF, 0x0100000C, 0, 6)
 LC_LOAD_DYLIB, LC_CODE_SIGNATURE, LC_BUILD_VERSION = 0xC, 0x1D, 0x32
 PLATFORM_MACOS = 1
 CODE_DIRECTORY = 0xFADE0C02
@@ -48,7 +49,8 @@ def check_signature(command: bytes, program: bytes) -> None:
 
 
 def check(program: bytes, wheel: str) -> None:
-    assert struct.unpack_from("<4I", program) == ARM64_EXECUTABLE, "this is no program for macOS on Arm"
+    expected = ARM64_LIBRARY if "-abi3" in Path(wheel).name else ARM64_EXECUTABLE
+    assert struct.unpack_from("<4I", program) == expected, "this is no such file for macOS on Arm"
     commands = load_commands(program)
     check_libraries(commands[LC_LOAD_DYLIB])
     check_oldest_system(commands[LC_BUILD_VERSION][0], wheel)

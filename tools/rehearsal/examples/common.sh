@@ -27,6 +27,6 @@ pip_install() {
     local file="${1##*/}"
     python3 -m venv venv
     venv/bin/pip --isolated download --quiet --disable-pip-version-check --no-deps --index-url "$PYPI_INDEX" --dest wheels \
-        "${file%%-*}==$VERSION"
+        --only-binary :all: "${file%%-*}==$VERSION"
     venv/bin/pip install --quiet --disable-pip-version-check --no-compile wheels/*.whl "${@:2}"
 }

@@ -36,5 +36,3 @@ def rewrite(files: Files, home: Home) -> None:
             new=f"authors = [{{ name = {quoted(home.maintainer.name)}, email = {quoted(home.maintainer.email)} }}]\n"
             f"urls = {{ Repository = {quoted(home.repository.url)} }}\n",
         )
-    if name(files, CLIENT) != "fencepost" and "[tool.flit.module]" not in files[CLIENT]:
-        files.replace_first(CLIENT, r"^(?=\[tool\.)", '[tool.flit.module]\nname = "fencepost"\n\n')
