@@ -9,7 +9,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-import maturin
+import maturin  # type: ignore[import-untyped]
 from maturin import (
     build_editable,
     build_sdist,
@@ -44,7 +44,7 @@ def get_requires_for_build_wheel(config_settings: Mapping[str, Any] | None = Non
     programs = ["cargo"] if sys.platform == "win32" or "CC" in os.environ else ["cargo", "cc"]
     if missing := [f"`{name}`" for name in programs if not shutil.which(name)]:
         sys.exit(_MISSING.format(" or ".join(missing)))
-    return maturin.get_requires_for_build_wheel(config_settings)
+    return list(maturin.get_requires_for_build_wheel(config_settings))
 
 
 get_requires_for_build_editable = get_requires_for_build_sdist = get_requires_for_build_wheel
