@@ -9,7 +9,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-import maturin  # type: ignore[import-untyped]
+import maturin
 from maturin import (
     build_editable,
     build_sdist,
