@@ -26,8 +26,8 @@ const LIMITS = {
   mysql: "SET SESSION idle_transaction_timeout = 1",
 };
 const OPTIONS = { timeout: 60_000 };
-/** How pg reports a statement on a connection that the server has ended. */
-const DEAD_CONNECTION = /is not queryable|Connection terminated unexpectedly|EPIPE|ECONNRESET|25P03/;
+/** How pg reports a statement on a connection that the server has ended. Prisma turns ECONNRESET into P1017. */
+const DEAD_CONNECTION = /is not queryable|Connection terminated unexpectedly|EPIPE|ECONNRESET|P1017|25P03/;
 
 /** Blocks the event loop until the server has ended the transaction that has written an account. */
 function freeze(url: string): void {
