@@ -36,6 +36,7 @@ pub(crate) struct Engine {
     runtime: Handle,
     panics: watch::Receiver<()>,
     is_closing: Arc<AtomicBool>,
+    closed_except_spared: SetOnce<()>,
     closed: SetOnce<()>,
     /// The locks of the work that has called `close`.
     spared: Mutex<BTreeSet<Token>>,
@@ -73,6 +74,7 @@ impl Engine {
             runtime,
             panics,
             is_closing,
+            closed_except_spared: SetOnce::new(),
             closed: SetOnce::new(),
             spared: Mutex::default(),
             _stop: stop,
@@ -123,9 +125,9 @@ impl Engine {
         }
         self.task(async move |engine, mut completer| {
             match has_own {
-                true => engine.close_except_spared().await,
-                false => *engine.closed.wait().await,
-            }
+                true => engine.closed_except_spared.wait().await,
+                false => engine.closed.wait().await,
+            };
             engine.flush().await;
             drop(engine);
             completer.finish(Ok(()));
@@ -134,16 +136,13 @@ impl Engine {
 
     /// The spared work gets its whole timeout after its `close` has returned.
     async fn close_all(self: Arc<Self>) {
-        self.close_except_spared().await;
+        let is_spared = |token| locked(&self.spared).contains(&token);
+        self.client.close_except(is_spared).await;
+        let _ = self.closed_except_spared.set(());
         if !locked(&self.spared).is_empty() {
             self.client.close().await;
         }
         let _ = self.closed.set(());
-    }
-
-    async fn close_except_spared(&self) {
-        let is_spared = |token| locked(&self.spared).contains(&token);
-        self.client.close_except(is_spared).await;
     }
 
     /// Waits for a limited time until the listener and the log handlers have got what the Rust client has passed on.
