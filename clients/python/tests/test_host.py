@@ -34,25 +34,10 @@ def test_lease_outlasts_a_call_that_keeps_the_gil(client):
         ctypes.PyDLL(None).sleep(3)
 
 
-def test_waiter_whose_interpreter_hangs_lets_the_next_one_pass(
-    memory, client, observer, background
+@pytest.mark.parametrize("has_busy_thread", [False, True])
+def test_waiter_whose_loop_hangs_lets_the_next_one_pass(
+    memory, client, observer, background, has_busy_thread
 ):
-    async def main():
-        first = asyncio.create_task(client.hold("r", wait=PATIENCE).aacquire())
-        await asyncio.to_thread(eventually, lambda: client.inspect("r").waiters == 1)
-        second = background((other := observer.hold("r", wait=PATIENCE)).acquire)
-        eventually(lambda: client.inspect("r").waiters == 2)
-        time.sleep(0.3)  # noqa: ASYNC251
-        memory.revoke("r")
-        token = second.result(PATIENCE / 2).token
-        other.release()
-        assert (await first).token > token
-
-    memory.occupy("r")
-    asyncio.run(main())
-
-
-def test_other_threads_do_not_hide_a_loop_that_hangs(memory, client, observer, background):
     def work_until(future):
         while not future.done():
             with client.hold("other"):
@@ -62,7 +47,8 @@ def test_other_threads_do_not_hide_a_loop_that_hangs(memory, client, observer, b
         first = asyncio.create_task(client.hold("r", wait=PATIENCE).aacquire())
         await asyncio.to_thread(eventually, lambda: client.inspect("r").waiters == 1)
         second = background((other := observer.hold("r", wait=PATIENCE)).acquire)
-        background(lambda: work_until(second))
+        if has_busy_thread:
+            background(lambda: work_until(second))
         eventually(lambda: client.inspect("r").waiters == 2)
         time.sleep(0.3)  # noqa: ASYNC251
         memory.revoke("r")
