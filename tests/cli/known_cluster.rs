@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path};
 
+use fencepost_testing::waiting::wait_until;
 use fencepost_testing::{binary::fencepost, nodes::Cluster, process::Process, scratch};
 
 use crate::secured_node::expect;
@@ -32,10 +33,26 @@ async fn init(directory: &Path, ports: &Cluster) {
 
 /// Starts the node with the files of the directory, and this directory for its data.
 fn start_node(directory: &Path, ports: &Cluster, data: &str) -> Process {
-    let (peer, http) = (ports.layout.peer_address(1), ports.layout.http_address(1));
+    start_member(directory, ports, data, 1, &[1])
+}
+
+fn start_member(
+    directory: &Path,
+    ports: &Cluster,
+    data: &str,
+    node: u64,
+    peers: &[u64],
+) -> Process {
+    let layout = &ports.layout;
+    let (client, peer) = (layout.client_address(node), layout.peer_address(node));
+    let (http, peers) = (
+        layout.http_address(node),
+        layout.peer_list(peers.iter().copied()),
+    );
     let host = peer.ip();
     let command = format!(
-        "serve --config settings.toml --data-dir {data} --peers 1={peer} --http-listen {http} --tls-ca ca.pem \
+        "serve --config settings.toml --node-id {node} --data-dir {data} --peers {peers} --listen {client} \
+         --peer-listen {peer} --http-listen {http} --tls-ca ca.pem \
          --tls-cert {host}.pem --tls-key {host}-key.pem --access-file access.toml"
     );
     let mut serve = fencepost(&Vec::from_iter(command.split(' ')));
@@ -154,6 +171,27 @@ async fn a_repeat_completes_an_interrupted_forming_in_each_copy() {
         (&in_copy, 0, "has formed already"),
     ];
     expect(path, "", &steps).await;
+}
+
+#[tokio::test]
+async fn a_cluster_without_a_leader_is_recorded_at_once_and_not_formed_again() {
+    let (directory, ports) = (scratch::in_memory(), Cluster::new(3).await);
+    let path = directory.path();
+    init(path, &ports).await;
+    let start = |data, node| start_member(path, &ports, &format!("{data}{node}"), node, &[1, 2, 3]);
+    let nodes = [1, 2, 3].map(|node| start("first", node));
+    expect(path, "", &[(FORM_WITHOUT_DIR, 0, "Formed cluster")]).await;
+    drop(nodes);
+
+    let alone = start("first", 1);
+    let replace_machines = async {
+        wait_until("the id is recorded", || path.join("cluster-id").exists()).await;
+        drop(alone);
+        [1, 2, 3].map(|node| start("second", node))
+    };
+    let form = run(path, "cluster form --dir . --timeout 1s");
+    let (refused, _blank_nodes) = tokio::join!(form, replace_machines);
+    assert_says(&refused, 3, "have lost their cluster");
 }
 
 /// The directory may be a copy from before that cluster was formed.

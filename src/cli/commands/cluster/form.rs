@@ -92,7 +92,7 @@ struct FormedJson {
 }
 
 pub(super) async fn run(args: Args, caller: Caller) -> exit::CommandResult {
-    let (outcome, cluster) = form(&args, &caller).await?;
+    let (outcome, cluster) = form(&args, &caller, |_| Ok(())).await?;
     report(&caller, outcome, cluster, "")
 }
 
@@ -105,8 +105,8 @@ pub(super) async fn run_from(
 ) -> exit::CommandResult {
     args.knows_cluster |= directory.has_seen_cluster();
     directory.check_can_record()?;
-    let formed = form(&args, &caller).await;
     // A cluster that has no leader yet counts too.
+    let formed = form(&args, &caller, |cluster| directory.record_cluster(cluster)).await;
     let reached = caller.client.cluster_id();
     let (outcome, cluster) = match formed {
         Ok(formed) => formed,
@@ -128,13 +128,19 @@ pub(super) async fn run_from(
     report(&caller, outcome, cluster, &pin)
 }
 
-/// Returns once the endpoints have a cluster with a leader.
-async fn form(args: &Args, caller: &Caller) -> Result<(Outcome, ClusterId), Failure> {
+/// Returns once the endpoints have a cluster with a leader. While it waits for one, it passes the cluster to `record`, because
+/// the command may be interrupted.
+async fn form(
+    args: &Args,
+    caller: &Caller,
+    record: impl Fn(ClusterId) -> exit::CommandResult,
+) -> Result<(Outcome, ClusterId), Failure> {
     let deadline = caller.client.now().plus(args.wait);
     let (wait, mut progress) = (duration::human(args.wait), console::ProgressLine::default());
     let mut outcome = Outcome::Exists;
     loop {
-        let mut has_cluster = false;
+        let (mut has_cluster, seen) = (false, caller.client.cluster_id());
+        let knows_cluster = args.knows_cluster || seen.is_some();
         // No node is asked to form a cluster while any endpoint has one.
         let obstacle = match caller.client.status().await {
             Ok(status) => match quorum_warning(&status) {
@@ -160,9 +166,10 @@ async fn form(args: &Args, caller: &Caller) -> Result<(Outcome, ClusterId), Fail
             }
             Err(error) if outcome == Outcome::Formed => error.to_string(),
             // The known cluster may still be starting.
-            Err(error) if args.knows_cluster && is_unanswered(&error) => error.to_string(),
+            Err(error) if knows_cluster && is_unanswered(&error) => error.to_string(),
             Err(error) => {
-                check_may_form(args, &error).map_err(|it| caller.report_failure("refused", it))?;
+                check_may_form(args, seen, &error)
+                    .map_err(|it| caller.report_failure("refused", it))?;
                 let results = ask_all(caller).await;
                 outcome = outcome.after(&results);
                 match most_telling(results) {
@@ -174,6 +181,9 @@ async fn form(args: &Args, caller: &Caller) -> Result<(Outcome, ClusterId), Fail
                 }
             }
         };
+        if let Some(cluster) = caller.client.cluster_id() {
+            record(cluster)?;
+        }
         if caller.client.now() >= deadline {
             let message = format!("the nodes have no working cluster after {wait}: {obstacle}");
             let failure = Failure::new(UNAVAILABLE, message)
@@ -189,17 +199,22 @@ async fn form(args: &Args, caller: &Caller) -> Result<(Outcome, ClusterId), Fail
     }
 }
 
-/// `no_cluster` says why no endpoint has shown a cluster.
+/// The endpoints had the cluster `seen` earlier in this run. `no_cluster` says why none of them shows a cluster now.
 #[expect(
     clippy::disallowed_methods,
     reason = "the limit must hold for later processes too, so it needs the wall clock"
 )]
-fn check_may_form(args: &Args, no_cluster: &Error) -> exit::CommandResult {
+fn check_may_form(args: &Args, seen: Option<ClusterId>, no_cluster: &Error) -> exit::CommandResult {
     let (why, remedy) = if args.knows_cluster {
         (
             "FENCEPOST_CLUSTER_ID, --cluster-id or --dir names an earlier cluster",
             "If its disks are lost, follow \"Lost disks\" in docs/repairing-a-cluster.md, which runs this command without them. \
              If the variable belongs to another cluster, unset it.",
+        )
+    } else if seen.is_some() {
+        (
+            "the nodes have lost their cluster while this command waited",
+            "Check their volumes. If the disks are lost, follow \"Lost disks\" in docs/repairing-a-cluster.md.",
         )
     } else if args.not_after.is_some_and(|end| SystemTime::now() > end) {
         (
