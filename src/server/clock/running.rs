@@ -32,11 +32,14 @@ const READINGS_PER_LIMIT: u32 = 5;
 /// The longest time between two readings of the thread.
 const READING_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-/// A longer gap is always a suspension. This leaves a margin for a CPU limit: a process that overruns a small quota is stopped for
+/// A longer gap is a suspension, even if shorter ones precede it. This leaves a margin for a CPU limit: a process that overruns a small quota is stopped for
 /// several of the kernel's periods of 100 ms.
 const CERTAIN_SUSPENSION: Duration = Duration::from_millis(400);
 
-/// A shorter gap is no suspension if it begins within this time after another one that was above the limit.
+/// After so many of those gaps in a row, further ones are the stops of a tiny quota.
+const SUSPENSIONS_IN_A_ROW_MAX: u32 = 3;
+
+/// A gap repeats another one if it begins within this time after it. A short gap that repeats one above the limit is no suspension.
 const REPEATED_WITHIN: Duration = Duration::from_secs(1);
 
 /// What both clocks showed at one moment.
@@ -63,8 +66,7 @@ pub(crate) fn has_resumed_since(since: std::time::Instant) -> bool {
 pub(crate) fn has_just_resumed() -> bool {
     with_clock(|clock| {
         let now = clock.read(real_now()).real;
-        let until = clock.resumed_at.zip(clock.gap_max);
-        until.is_some_and(|(at, gap_max)| now < at + gap_max)
+        clock.has_just_resumed(now)
     })
 }
 
@@ -155,27 +157,42 @@ struct RunningClock {
     continued_at: Option<Instant>,
     /// The end of the last gap above [`CERTAIN_SUSPENSION`].
     resumed_at: Option<Instant>,
+    /// The number of such gaps in a row, up to that one.
+    long_gaps: u32,
 }
 
 impl RunningClock {
     fn read(&mut self, real: Instant) -> Reading {
         if let (Some(gap_max), Some(last)) = (self.gap_max, self.last_read_at.replace(real)) {
             let gap = real.saturating_duration_since(last);
+            let repeats = |end: Option<Instant>| end.is_some_and(|at| last < at + REPEATED_WITHIN);
+            if gap > CERTAIN_SUSPENSION {
+                self.long_gaps = match repeats(self.resumed_at.replace(real)) {
+                    true => self.long_gaps.saturating_add(1),
+                    false => 1,
+                };
+            }
             if gap > gap_max {
-                let previous = self.continued_at.replace(real);
-                let is_repeated = previous.is_some_and(|at| last < at + REPEATED_WITHIN);
-                if gap > CERTAIN_SUSPENSION || !is_repeated {
+                let is_repeated = repeats(self.continued_at.replace(real));
+                if (gap > CERTAIN_SUSPENSION && !self.has_tiny_quota()) || !is_repeated {
                     self.skipped += gap.saturating_sub(gap_max);
                 }
-            }
-            if gap > CERTAIN_SUSPENSION {
-                self.resumed_at = Some(real);
             }
         }
         Reading {
             running: real - self.skipped,
             real,
         }
+    }
+
+    fn has_tiny_quota(&self) -> bool {
+        self.long_gaps > SUSPENSIONS_IN_A_ROW_MAX
+    }
+
+    /// Under a tiny quota, this would otherwise be true whenever the process runs.
+    fn has_just_resumed(&self, now: Instant) -> bool {
+        let until = self.resumed_at.zip(self.gap_max);
+        !self.has_tiny_quota() && until.is_some_and(|(at, gap_max)| now < at + gap_max)
     }
 
     fn limit_gaps(&mut self, gap_max: Duration, real: Instant) {
@@ -257,6 +274,27 @@ mod tests {
             .chain([1_600])
             .collect();
         assert_eq!(running_times(Some(120), &real).last(), Some(&1_240));
+    }
+
+    #[test]
+    fn the_stops_of_a_tiny_quota_count_in_full_from_the_fourth_on_and_excuse_nothing() {
+        let (mut clock, start) = (RunningClock::default(), real_now());
+        clock.limit_gaps(ms(120), start);
+        let mut stop_until = |real| {
+            let before = clock.last_read_at.unwrap() - clock.skipped;
+            let now = clock.read(start + ms(real));
+            let counted = (now.running - before).as_millis();
+            (counted, clock.has_just_resumed(now.real))
+        };
+        let (suspension, stop) = ((120, true), (500, false));
+        assert_eq!(
+            [500, 1_000, 1_500, 2_000, 2_500].map(&mut stop_until),
+            [suspension, suspension, suspension, stop, stop]
+        );
+        for real in (2_600..=3_500).step_by(100) {
+            stop_until(real);
+        }
+        assert_eq!(stop_until(4_000), suspension);
     }
 
     #[test]
