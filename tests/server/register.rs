@@ -32,11 +32,12 @@ fn presented(resource: &str, token: u64) -> v1::AdmitRequest {
     }
 }
 
-/// Repeats the request while the cluster has no leader. On a busy machine, a burst of calls delays the heartbeats.
+/// Repeats the request while the cluster has no leader or is overloaded. On a busy machine, a burst of calls can cause both.
 async fn admit(guard: &mut GuardClient<Channel>, request: v1::AdmitRequest) -> Admitted {
     let mut guard = guard.clone();
     let check = async move || match guard.admit(request.clone()).await {
         Err(status) if status.code() == Code::Unavailable => None,
+        Err(status) if error_info(&status).1 == "OVERLOADED" => None,
         result => Some(result.unwrap().into_inner()),
     };
     let response = eventually("the cluster decides an admission", TIMEOUT, check).await;
