@@ -32,15 +32,18 @@ const READINGS_PER_LIMIT: u32 = 5;
 /// The longest time between two readings of the thread.
 const READING_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
-/// A longer gap is a suspension, even if shorter ones precede it. This leaves a margin for a CPU limit: a process that overruns a small quota is stopped for
-/// several of the kernel's periods of 100 ms.
+/// A longer gap is a suspension, even if shorter ones precede it. This leaves a margin for a CPU limit: a process that overruns
+/// a small quota is stopped for several of the kernel's periods.
 const CERTAIN_SUSPENSION: Duration = Duration::from_millis(400);
 
-/// After so many of those gaps in a row, further ones are the stops of a tiny quota.
+/// A shorter gap is no suspension if it begins within this time after another one that was above the limit.
+const REPEATED_WITHIN: Duration = Duration::from_secs(1);
+
+/// After so many long gaps in a row, further ones are the stops of a tiny quota.
 const SUSPENSIONS_IN_A_ROW_MAX: u32 = 3;
 
-/// A gap repeats another one if it begins within this time after it. A short gap that repeats one above the limit is no suspension.
-const REPEATED_WITHIN: Duration = Duration::from_secs(1);
+/// The kernel's usual period. A process with a tiny quota never runs this long between two stops, so that ends a row.
+const QUOTA_PERIOD: Duration = Duration::from_millis(100);
 
 /// What both clocks showed at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,15 +168,15 @@ impl RunningClock {
     fn read(&mut self, real: Instant) -> Reading {
         if let (Some(gap_max), Some(last)) = (self.gap_max, self.last_read_at.replace(real)) {
             let gap = real.saturating_duration_since(last);
-            let repeats = |end: Option<Instant>| end.is_some_and(|at| last < at + REPEATED_WITHIN);
+            let follows = |end: Option<Instant>, within| end.is_some_and(|at| last < at + within);
             if gap > CERTAIN_SUSPENSION {
-                self.long_gaps = match repeats(self.resumed_at.replace(real)) {
+                self.long_gaps = match follows(self.resumed_at.replace(real), QUOTA_PERIOD) {
                     true => self.long_gaps.saturating_add(1),
                     false => 1,
                 };
             }
             if gap > gap_max {
-                let is_repeated = repeats(self.continued_at.replace(real));
+                let is_repeated = follows(self.continued_at.replace(real), REPEATED_WITHIN);
                 if (gap > CERTAIN_SUSPENSION && !self.has_tiny_quota()) || !is_repeated {
                     self.skipped += gap.saturating_sub(gap_max);
                 }
@@ -291,10 +294,8 @@ mod tests {
             [500, 1_000, 1_500, 2_000, 2_500].map(&mut stop_until),
             [suspension, suspension, suspension, stop, stop]
         );
-        for real in (2_600..=3_500).step_by(100) {
-            stop_until(real);
-        }
-        assert_eq!(stop_until(4_000), suspension);
+        stop_until(2_600);
+        assert_eq!(stop_until(3_100), suspension);
     }
 
     #[test]
