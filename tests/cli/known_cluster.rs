@@ -50,11 +50,14 @@ fn start_member(
         layout.peer_list(peers.iter().copied()),
     );
     let host = peer.ip();
-    let command = format!(
-        "serve --config settings.toml --node-id {node} --data-dir {data} --peers {peers} --listen {client} \
-         --peer-listen {peer} --http-listen {http} --tls-ca ca.pem \
+    let mut command = format!(
+        "serve --config settings.toml --data-dir {data} --peers {peers} --http-listen {http} --tls-ca ca.pem \
          --tls-cert {host}.pem --tls-key {host}-key.pem --access-file access.toml"
     );
+    // The settings are those of node 1.
+    if node != 1 {
+        command += &format!(" --node-id {node} --listen {client} --peer-listen {peer}");
+    }
     let mut serve = fencepost(&Vec::from_iter(command.split(' ')));
     Process::spawn(serve.current_dir(directory))
 }
