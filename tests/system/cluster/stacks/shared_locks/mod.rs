@@ -76,7 +76,10 @@ async fn run(database: Database, length: Length) {
     }
     cluster.start_and_wait().await;
     database.migrate().await;
+    let core = reserve_core().await;
     let mut apps = start_applications(&database, &cluster).await;
+    // A long run keeps its core. Otherwise, several runs starve the start of Spring in another test.
+    let _core = (length == Length::Long).then_some(core);
     let mut catalog = Catalog::create(database, Observer::new(&cluster)).await;
 
     for number in 0..rounds {
@@ -107,7 +110,6 @@ async fn run(database: Database, length: Length) {
 }
 
 async fn start_applications(database: &Database, cluster: &Cluster) -> Vec<Application> {
-    let _core = reserve_core().await;
     let endpoints = cluster.endpoints();
     let stacks = [Stack::SQL, Stack::JDBC, Stack::DJANGO, Stack::KNEX];
     let programs = stacks.into_iter().map(Stack::program);
